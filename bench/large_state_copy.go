@@ -15,6 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/backup"
 	"github.com/sallyport-gateway/sallyport/cluster/storage"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/backups"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -30,7 +31,7 @@ type stateCopy struct {
 // copyState reads the state of a one-node cluster from a backup.
 func copyState(ctx context.Context, g *peer.Gateway) (c stateCopy, err error) {
 	var saved bytes.Buffer
-	if _, err := g.Admin.SaveBackup(ctx, &saved); err != nil {
+	if _, err := g.Admin.SaveBackup(ctx, &saved, backups.Verify); err != nil {
 		return c, err
 	}
 	c.kek, err = crypto.OpenKEK(ctx, filepath.Join(g.Data(), "node.key"))

@@ -13,6 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/bench/peer"
 	"github.com/sallyport-gateway/sallyport/bench/staff"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/node/api/backups"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -229,7 +230,7 @@ func (r *sizeRun) saveBackup(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, file.Close(), os.Remove(file.Name())) }()
-	if _, err := r.cluster.nodes[0].Admin.SaveBackup(ctx, file); err != nil {
+	if _, err := r.cluster.nodes[0].Admin.SaveBackup(ctx, file, backups.Verify); err != nil {
 		return err
 	}
 	r.backupBytes = sizeOf(file.Name())

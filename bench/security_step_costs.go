@@ -109,13 +109,14 @@ func measureAudit() (_ time.Duration, err error) {
 	}
 	defer func() { err = errors.Join(err, log.Close()) }()
 	use := audit.Record{
-		ID: "0123456789abcdef0123456789abcdef", Kind: auditrecord.KindUse, Agent: "Bench", Token: "gt-0123456789", Upstream: "u", Method: "tools/call",
-		Item: "echo", Era: "modern",
-		Decision: auditrecord.Allowed, Policies: []string{"bench"}, Credential: "u:gateway", Generation: 1, ArgumentsSHA256: auditrecord.Digest{1},
-		Trace: strings.Repeat("cd", 16),
+		ID: "0123456789abcdef0123456789abcdef", Kind: auditrecord.KindUse, Agent: "Bench", Token: "gt-0123456789", Upstream: "u",
+		Method: "tools/call", Item: "echo", Era: "modern",
+		Decision: auditrecord.Allowed, Policies: []string{"bench"}, Credential: "u:gateway", Generation: 1,
+		ArgumentsSHA256: auditrecord.Digest{1}, Trace: strings.Repeat("cd", 16),
 	}
 	outcome := audit.Record{
-		Time: time.Now(), ID: use.ID, Kind: auditrecord.KindOutcome, Agent: "Bench", Upstream: "u", Method: "tools/call", Item: "echo", Status: "ok",
+		Time: time.Now(), ID: use.ID, Kind: auditrecord.KindOutcome, Agent: "Bench", Upstream: "u", Method: "tools/call", Item: "echo",
+		Status: "ok",
 		Micros: 1234, Bytes: 400,
 	}
 	const calls, writers = 200_000, 64

@@ -96,8 +96,8 @@ func shortDuration(d time.Duration) string {
 // Repeatable reports whether a refresh token may be sent any number of times.
 func (r Reuse) Repeatable() bool { return r.Rule == ReuseNonRotating || r.Rule == ReuseOverlapping }
 
-// RetryWindow is how long after its first use a token may be sent again under the ReuseGrace rule. The other half of the provider's window is
-// a margin for clock differences and network delay.
+// RetryWindow is how long after its first use a token may be sent again under the ReuseGrace rule. The other half of the provider's window
+// is a margin for clock differences and network delay.
 func (r Reuse) RetryWindow() time.Duration { return r.Window / 2 }
 
 // AllowsAgain reports whether a refresh token may be sent again, given how long ago it was sent with an unknown outcome.

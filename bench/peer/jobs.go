@@ -14,7 +14,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
-	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 const platformIssuer = "https://actions.example"
@@ -48,7 +48,7 @@ func (g *Gateway) AdmitJobs(ctx context.Context, count int) ([]crypto.Secret, er
 	byPattern.add("IdentityProvider", "gh", provider, platformIssuer, "sub", keys)
 	byPattern.add("Agent", "Bench", "roles: [bench], clients: ['gh#repo:acme/*']")
 	err = g.apply(ctx, byPattern.String())
-	if refusal, ok := errors.AsType[*client.Error](err); err != nil && (!ok || refusal.Status != http.StatusUnprocessableEntity) {
+	if refusal, ok := errors.AsType[*wire.Error](err); err != nil && (!ok || refusal.Status != http.StatusUnprocessableEntity) {
 		return nil, err
 	}
 	tokens := make([]crypto.Secret, count)

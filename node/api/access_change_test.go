@@ -10,7 +10,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity"
@@ -72,10 +71,10 @@ func (b *bench) decisions() map[possibleCall]string {
 
 // predictedVerdict returns the verdict that the preview of an access change shows for the call c, or "" if the preview
 // does not list c's caller.
-func predictedVerdict(p *permissions.AccessPreview, c possibleCall) string {
+func predictedVerdict(p *wire.AccessPreview, c possibleCall) string {
 	for _, o := range p.Outcomes {
 		switch {
-		case !slices.ContainsFunc(o.Callers, func(g permissions.NamedGrantee) bool { return g.Agent+g.User == c.caller }):
+		case !slices.ContainsFunc(o.Callers, func(g wire.NamedGrantee) bool { return g.Agent+g.User == c.caller }):
 		case slices.Contains(o.Allowed, c.item):
 			return policytext.Allowed
 		case slices.Contains(o.AfterApproval, c.item):
@@ -143,7 +142,7 @@ func TestRandomAccessChangesMatchTheirPreviews(t *testing.T) {
 
 func (b *bench) tryAccessStep(s accessStep) (fault string) {
 	before, isRemoval := b.decisions(), s.path == wire.PathWithdrawal
-	planned := wire.AccessAnswer{Preview: &permissions.AccessPreview{}}
+	planned := wire.AccessAnswer{Preview: &wire.AccessPreview{}}
 	got := b.do(wire.RoleSecurity, http.MethodPost, s.path+"?dryRun=true", "{"+s.fields+"}")
 	isLift := strings.Contains(s.fields, "liftException")
 	isRefused := (isRemoval && got.StatusCode == http.StatusConflict) || (isLift && strings.Contains(got.body, "has no exception"))

@@ -16,6 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
+	"github.com/sallyport-gateway/sallyport/node/api/tokenref"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -287,7 +288,7 @@ func TestAuditSearchResolvesUserAndTokenNames(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	reference, err := wire.TokenReference(server.Text)
+	reference, err := tokenref.From(server.Text)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -28,7 +28,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/internal/resources"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/tokens"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/audit/usage"
 	"github.com/sallyport-gateway/sallyport/node/authserver"
@@ -44,6 +43,12 @@ type Cluster interface {
 	tokens.Revoker
 	operations.Membership
 }
+
+// ListedTool and RefusedListError are the results of Config.ListTools.
+type (
+	ListedTool       = credentials.ListedTool
+	RefusedListError = credentials.RefusedListError
+)
 
 // Config holds the API's dependencies. All fields except Clock, Denials and AuditLoss are required.
 type Config struct {
@@ -79,7 +84,7 @@ type Config struct {
 	Refresher credentials.Refresher
 	// ListTools fetches an upstream's tool list. token is the id of the admin token that requested it. The error is
 	// upstream.ErrConnect if that token's user must connect an account first.
-	ListTools func(ctx context.Context, upstream, token string) ([]wire.ListedTool, error)
+	ListTools func(ctx context.Context, upstream, token string) ([]ListedTool, error)
 	Log       *slog.Logger
 	Version   string
 	Clock     func() time.Time // time.Now when nil

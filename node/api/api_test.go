@@ -23,6 +23,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/storetest"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
+	"github.com/sallyport-gateway/sallyport/node/api/revoker"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/audit/usage"
@@ -147,11 +148,11 @@ func (c *fixedCluster) LongestAllowance() time.Duration { return c.allowance }
 
 func (c *fixedCluster) MaxStaleness() time.Duration { return time.Minute }
 
-func (c *fixedCluster) Revoke(ctx context.Context, e wire.RevokeRequest) (wire.Ended, error) {
+func (c *fixedCluster) Revoke(ctx context.Context, e revoker.Request) (revoker.Ended, error) {
 	c.revoking.Lock()
 	defer c.revoking.Unlock()
 	e.Record.ID, e.Record.Kind, e.Record.Change, e.Record.Subject = "ad-1", auditrecord.KindAdmin, "revoke", string(e.Kind)+"/"+e.Subject
-	out := wire.Ended{Progress: c.progress, ID: "rv-1", Recorded: c.audit.Append(ctx, e.Record) == nil}
+	out := revoker.Ended{Progress: c.progress, ID: "rv-1", Recorded: c.audit.Append(ctx, e.Record) == nil}
 	c.waited = e.Wait
 	if out.State == revocation.StatePending {
 		return out, nil

@@ -3,6 +3,7 @@ package api
 import (
 	"github.com/sallyport-gateway/sallyport/cluster/backup"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/convert"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
@@ -30,7 +31,7 @@ func VerifyBackup(source wire.BackupSource, kek *crypto.KEK) (BackupInspection, 
 	if err != nil {
 		return out, err
 	}
-	out.BackupMeta = out.archive.Meta
+	out.BackupMeta = convert.BackupMeta(out.archive.Meta)
 	if kek == nil {
 		return out, nil
 	}

@@ -18,12 +18,13 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/backup"
 	"github.com/sallyport-gateway/sallyport/cluster/restore"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/backups"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // Backups implements Cluster.
-func (c *fixedCluster) Backups() wire.Backups { return fixedBackups{c} }
+func (c *fixedCluster) Backups() backups.Cluster { return fixedBackups{c} }
 
 // fixedBackups is a fake that archives the state with dummy keys. Its restores change nothing.
 type fixedBackups struct{ *fixedCluster }

@@ -19,7 +19,8 @@ func TestAdminLoginReturnsStatus409IfItsTokenCannotBeStored(t *testing.T) {
 	b.handler = New(b.config)
 	verifier := strings.Repeat("v", 43)
 	confirmation := admins.Confirmation{User: "corp#alice", Role: "owner", Time: b.now}
-	if err := b.config.Confirmations.ForDevice(admins.UserCode(admins.Challenge(crypto.SecretString(verifier))), confirmation); err != nil {
+	if err := b.config.Confirmations.ForDevice(admins.UserCode(crypto.PKCEChallenge(crypto.SecretString(verifier))),
+		confirmation); err != nil {
 		t.Fatal(err)
 	}
 	b.store.fail = cluster.ErrUnknownOutcome

@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
+	"github.com/sallyport-gateway/sallyport/node/api/tokenref"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/authserver"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -140,7 +141,7 @@ func TestIdentifierDerivedFromATokenNeverContainsItsSecret(t *testing.T) {
 		{join.Text().ExposeString(), refused},
 		{strings.Repeat("a", 129), refused},
 	} {
-		if got, err := wire.TokenReference(c.text); got != c.want || (err != nil) != (c.want == refused) {
+		if got, err := tokenref.From(c.text); got != c.want || (err != nil) != (c.want == refused) {
 			t.Errorf("TokenReference(%.60q) = %q (err %v), want %q", c.text, got, err, c.want)
 		}
 	}
@@ -150,7 +151,7 @@ func FuzzTokenReference(f *testing.F) {
 	f.Add(editorRefreshToken)
 	f.Add(jwtWith(`{"jti":"` + editorRefreshToken + `"}`))
 	f.Fuzz(func(t *testing.T, text string) {
-		if reference, _ := wire.TokenReference(text); wire.ContainsToken(reference) {
+		if reference, _ := tokenref.From(text); tokenref.ContainsToken(reference) {
 			t.Errorf("the reference %q contains a token", reference)
 		}
 	})

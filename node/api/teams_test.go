@@ -355,7 +355,8 @@ func TestTeamReadsOnlyItsOwnAuditRecordsAndSeesNoArguments(t *testing.T) {
 	for _, call := range [][2]string{{"fin-a", "hr-a"}, {"hr-a", "hr-a"}, {"shared-bot", "fin-a"}} {
 		err := b.audit.Append(t.Context(), audit.Record{
 			Time: time.Now(), ID: call[0], Kind: auditrecord.KindUse, Agent: call[0], Upstream: call[1], Method: "tools/call", Item: "get",
-			Decision: auditrecord.Allowed, Arguments: []byte(`{"to":"canary"}`), ArgumentsSHA256: auditrecord.Digest{1}, Refusal: "status 400: bad arguments",
+			Decision: auditrecord.Allowed, Arguments: []byte(`{"to":"canary"}`), ArgumentsSHA256: auditrecord.Digest{1},
+			Refusal: "status 400: bad arguments",
 		})
 		if err != nil {
 			t.Fatal(err)

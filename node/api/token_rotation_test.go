@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/tokenref"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -47,7 +48,7 @@ func TestRotatedTokenExpiresAfterTheOverlapPeriod(t *testing.T) {
 	b.wants(b.do(wire.RoleOperator, "POST", "/v1/tokens/"+old.ID+"/rotate", `{}`), http.StatusConflict, "has been replaced by "+next.ID)
 	b.wants(b.do(wire.RoleOperator, "POST", "/v1/tokens/laptop/rotate", `{}`), http.StatusConflict, "names several tokens")
 
-	reference, err := wire.TokenReference(next.Text)
+	reference, err := tokenref.From(next.Text)
 	if err != nil || strings.Contains(reference, "spt_") {
 		t.Fatalf("token reference = %s (err %v), want one without the token's text", reference, err)
 	}

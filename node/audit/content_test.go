@@ -27,7 +27,8 @@ func FuzzContentFitsIntoALine(f *testing.F) {
 			value = bytes.Repeat(value, auditrecord.MaxContent/len(value)+1)
 		}
 		got := auditrecord.Content(value)
-		if len(got) > auditrecord.MaxContent || !jsontext.Value(got).IsValid() || bytes.Contains(got, []byte("\n")) || (isLong && !auditrecord.IsCut(got)) {
+		if len(got) > auditrecord.MaxContent || !jsontext.Value(got).IsValid() || bytes.Contains(got, []byte("\n")) ||
+			(isLong && !auditrecord.IsCut(got)) {
 			t.Errorf("Content(%.40q) = %.40q with %d bytes, want one line of JSON within the limit", value, got, len(got))
 		}
 	})
@@ -38,7 +39,8 @@ func TestContentCannotHideAFailureFromSearches(t *testing.T) {
 	for _, r := range []Record{{Arguments: misleading}, {Result: misleading}, {Result: auditrecord.Content([]byte(`{"decision":"x"}`))}} {
 		l := open(t, t.TempDir())
 		l.mustAppend(t, Record{
-			ID: "1", Kind: auditrecord.KindOutcome, Method: "tools/call", Status: "tool_error", Micros: 5e6, Arguments: r.Arguments, Result: r.Result,
+			ID: "1", Kind: auditrecord.KindOutcome, Method: "tools/call", Status: "tool_error", Micros: 5e6, Arguments: r.Arguments,
+			Result: r.Result,
 		})
 		for range blockBytes / auditrecord.MaxContent { // only a finished block has an index
 			l.Note(Record{Kind: auditrecord.KindOutcome, Reason: strings.Repeat("x", auditrecord.MaxContent)})

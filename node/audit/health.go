@@ -24,7 +24,8 @@ func (l *Log) WatchWrites(ctx context.Context, check health.Check) {
 		l.mu.Unlock()
 		if err != nil {
 			err = l.appendUnsynced(Record{
-				ID: rand.Text(), Kind: auditrecord.KindNode, Change: "resume", Subject: "audit log", Reason: "earlier records were not written: " + err.Error(),
+				ID: rand.Text(), Kind: auditrecord.KindNode, Change: "resume", Subject: "audit log",
+				Reason: "earlier records were not written: " + err.Error(),
 			})
 		}
 		if err == nil {

@@ -47,7 +47,10 @@ func TestSearchReturnsTheRecordsThatMatchTheFilter(t *testing.T) {
 	l := open(t, t.TempDir())
 	at := time.Date(2026, 11, 1, 0, 0, 0, 0, time.UTC)
 	for i, agent := range []string{"A", "B", "A", "B", "A"} {
-		l.mustAppend(t, Record{ID: fmt.Sprint(i), Kind: auditrecord.KindUse, Agent: agent, Decision: auditrecord.Allowed, Time: at.Add(time.Duration(i) * time.Hour)})
+		l.mustAppend(t, Record{
+			ID: fmt.Sprint(i), Kind: auditrecord.KindUse, Agent: agent, Decision: auditrecord.Allowed,
+			Time: at.Add(time.Duration(i) * time.Hour),
+		})
 	}
 	l.mustAppend(t, Record{ID: "admin", Kind: auditrecord.KindAdmin, Time: at.Add(9 * time.Hour)})
 	for _, c := range []struct {

@@ -117,7 +117,8 @@ func TestHangingDiskDoesNotDelayCommandsThatHaveNoAuditRecords(t *testing.T) {
 		l, _ := onSlowDisk(t, time.Hour)
 		l.Sync = true // With Sync set, every write to the audit log waits for an fsync, which takes an hour on this disk.
 		began := time.Now()
-		if err := l.Append(t.Context(), Record{Kind: auditrecord.KindAdmin}); !errors.Is(err, ErrUnwritable) || time.Since(began) != changePatience {
+		if err := l.Append(t.Context(), Record{Kind: auditrecord.KindAdmin}); !errors.Is(err, ErrUnwritable) ||
+			time.Since(began) != changePatience {
 			t.Errorf("Append = %v after %s, want ErrUnwritable after %s", err, time.Since(began), changePatience)
 		}
 		_ = l.AppendCommitted(slices.Values([]Record{{Kind: auditrecord.KindLogin}}), false)

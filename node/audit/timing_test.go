@@ -31,14 +31,20 @@ func TestSearchSplitsCallDurationIntoGatewayTimeAndServerTime(t *testing.T) {
 		began = began.Add(time.Hour)
 		for _, used := range c.uses {
 			at := began.Add(used * time.Second)
-			l.mustAppend(t, Record{Time: at, ID: c.id, Kind: auditrecord.KindUse, Decision: auditrecord.Allowed, Method: c.method, Approval: c.approval})
+			l.mustAppend(t, Record{
+				Time: at, ID: c.id, Kind: auditrecord.KindUse, Decision: auditrecord.Allowed, Method: c.method,
+				Approval: c.approval,
+			})
 		}
 		micros := (c.took * time.Second).Microseconds()
 		l.mustAppend(t, Record{
 			Time: began.Add(c.ended * time.Second), ID: c.id, Kind: auditrecord.KindOutcome, Method: c.method, Status: "ok", Micros: micros,
 		})
 	}
-	l.mustAppend(t, Record{Time: began.Add(time.Hour), ID: "refused", Kind: auditrecord.KindUse, Decision: auditrecord.Denied, Method: "tools/call", Micros: 3e6})
+	l.mustAppend(t, Record{
+		Time: began.Add(time.Hour), ID: "refused", Kind: auditrecord.KindUse, Decision: auditrecord.Denied,
+		Method: "tools/call", Micros: 3e6,
+	})
 	const slow = "server 1s+4m59s, gateway 4s+1s ap, repeated 1s+4s, clock-back 5s+0s, clock-ahead 0s+5s, "
 	for want, f := range map[string]Filter{
 		slow + "no-use 0s+0s, refused 3s+0s":                {SlowerThan: 2 * time.Second, Limit: 20},

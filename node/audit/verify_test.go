@@ -245,14 +245,15 @@ func TestVerifyDetectsTamperingDisguisedAsRetention(t *testing.T) {
 	_, lost := writtenAudit(t)
 	dir, head := writtenAudit(t)
 	now, day := time.Now(), 24*time.Hour
+	deletedUpTo := func(d time.Duration) auditrecord.Deletion { return auditrecord.Deletion{Time: now, Before: now.Add(d)} }
 	for name, c := range map[string]struct {
 		known Known
 		want  string
 	}{
 		"older hash":              {Known{Deleted: map[Chain]time.Time{lost: time.Unix(1, 0)}}, ""},
 		"hash of the log's time":  {Known{Deleted: map[Chain]time.Time{lost: now.Add(time.Hour)}}, "rewritten"},
-		"deletion after a day":    {Known{YoungestDeletion: auditrecord.Deletion{now, now.Add(-day + time.Minute)}}, ""},
-		"deletion after 23 hours": {Known{YoungestDeletion: auditrecord.Deletion{now, now.Add(-day + time.Hour)}}, "deleted before their time"},
+		"deletion after a day":    {Known{YoungestDeletion: deletedUpTo(-day + time.Minute)}, ""},
+		"deletion after 23 hours": {Known{YoungestDeletion: deletedUpTo(-day + time.Hour)}, "deleted before their time"},
 	} {
 		c.known.Head = head
 		_, err := Verify(dir, func(string) (Known, bool) { return c.known, true })

@@ -51,7 +51,8 @@ func TestADailyCapCountsEachCallOnce(t *testing.T) {
 				}
 				c.call("t").wants(capIsSpent, name+" has reached its cap of 3 calls a day, which resets at 2000-01-02T00:00:00Z")
 				wantCalls(t, s, 3)
-				if last := c.recorded(auditrecord.KindUse, "tools/call")[4]; last.Decision != auditrecord.Denied || !strings.HasPrefix(last.Reason, name) {
+				if last := c.recorded(auditrecord.KindUse, "tools/call")[4]; last.Decision != auditrecord.Denied ||
+					!strings.HasPrefix(last.Reason, name) {
 					t.Errorf("the last record is %+v, want a denial by the cap of %s", last, name)
 				}
 				c.ask("tools/list", "").wants(`"result"`)
@@ -237,7 +238,8 @@ func TestTimeSpentReservingDailyQuotaIsAuditedAsGatewayLatency(t *testing.T) {
 		time.Sleep(time.Second)
 		r.reservationGate.unlock()
 		call.wants(`"result"`)
-		got := auditrecord.MergeCalls(append(r.recorded(auditrecord.KindUse, "tools/call"), r.recorded(auditrecord.KindOutcome, "tools/call")...))[0]
+		got := auditrecord.MergeCalls(append(r.recorded(auditrecord.KindUse, "tools/call"),
+			r.recorded(auditrecord.KindOutcome, "tools/call")...))[0]
 		if got.InGateway() != time.Second || got.AtServer() != 0 {
 			t.Errorf("the call took %s in the gateway and %s at the server, want 1s and 0s", got.InGateway(), got.AtServer())
 		}

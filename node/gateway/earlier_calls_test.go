@@ -250,7 +250,8 @@ func TestRuleInShadowModeNeitherFailsNorDelaysACall(t *testing.T) {
 		time.Sleep(time.Second)
 		c.call("send").wants(`"result"`)
 		r.wantLeaderRequests(1, 0)
-		if last := r.recorded(auditrecord.KindUse, "tools/call")[2]; !strings.HasPrefix(last.Shadow, "would be denied") || last.After != "u/read" {
+		if last := r.recorded(auditrecord.KindUse, "tools/call")[2]; !strings.HasPrefix(last.Shadow, "would be denied") ||
+			last.After != "u/read" {
 			t.Errorf("the record says %q after %q, want that the call would be denied after u/read", last.Shadow, last.After)
 		}
 	})

@@ -76,7 +76,8 @@ func TestFloodOfRateLimitedCallsDoesNotKeepPolicyDenialsOutOfTheAuditLog(t *test
 			c.call("t")
 		}
 		c.call("drop")
-		if all := r.recorded(auditrecord.KindUse, "tools/call"); all[len(all)-1].Item != "drop" || all[len(all)-1].Decision != auditrecord.Denied {
+		if all := r.recorded(auditrecord.KindUse, "tools/call"); all[len(all)-1].Item != "drop" ||
+			all[len(all)-1].Decision != auditrecord.Denied {
 			t.Errorf("the last record is %+v, want the denial of drop", all[len(all)-1])
 		}
 	})

@@ -116,7 +116,8 @@ func TestFailedToolListFetchIsRetriedOnlyWhileAClientListensForChanges(t *testin
 		c.listen()
 		time.Sleep(2 * time.Minute)
 		if got := s.count("tools/list"); got < 4 || got > 10 || len(c.recorded(auditrecord.KindUse, "tools/list")) != got {
-			t.Errorf("got %d requests and %d audit records, want one each for 4 to 10 requests", got, len(c.recorded(auditrecord.KindUse, "tools/list")))
+			t.Errorf("got %d requests and %d audit records, want one each for 4 to 10 requests", got,
+				len(c.recorded(auditrecord.KindUse, "tools/list")))
 		}
 		c.revoke(raftfsm.RevokeAgent, "A")
 		before := s.count("tools/list")

@@ -80,7 +80,8 @@ func TestGuardDecidesLikeItsPlainRuleOnlyAfterAnEarlierCall(t *testing.T) {
 			}
 			version, _ := engine.Current()
 			verdict := version.Survey(r).Outlook(actionCallTool, r.Upstream, r.Item).Verdict
-			if wantVerdict := map[bool]string{true: policytext.Allowed, false: policytext.Conditional}[want == policytext.Allowed]; verdict != wantVerdict {
+			wantVerdict := map[bool]string{true: policytext.Allowed, false: policytext.Conditional}[want == policytext.Allowed]
+			if verdict != wantVerdict {
 				t.Errorf("%+v with %+v has the outlook %s, want %s", rule, facts, verdict, wantVerdict)
 			}
 		}

@@ -23,7 +23,10 @@ func onFailure(c policytext.Clause) policytext.Clause {
 // clause describes the statement with the conditions of rest.
 func (s *source) clause(action string, rest *ast.Policy) policytext.Clause {
 	name, number, _ := strings.Cut(s.id, "#")
-	c := policytext.Clause{Policy: name, Effect: policytext.EffectPermit, Holder: "everyone", Scope: cmp.Or(upstreamOf(s.resource), "*") + "/*"}
+	c := policytext.Clause{
+		Policy: name, Effect: policytext.EffectPermit, Holder: "everyone",
+		Scope: cmp.Or(upstreamOf(s.resource), "*") + "/*",
+	}
 	c.Statement, _ = strconv.Atoi(cmp.Or(number, "1")) // statements wrote the number
 	if s.asks(action) && s.unknownFact == "" && s.missingClaim == "" {
 		c.Effect = policytext.EffectApproval

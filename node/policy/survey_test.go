@@ -129,7 +129,8 @@ func checkOutlook(t *rapid.T, survey *Survey, r Request, d Decision) {
 	}
 	for _, item := range []string{r.Item, ""} {
 		verdict := survey.Outlook(r.Action, r.Upstream, item).Verdict
-		if (verdict == policytext.Allowed && !d.Allowed) || (verdict == policytext.Denied && passes) || (verdict == policytext.AfterApproval && d.Allowed) {
+		if (verdict == policytext.Allowed && !d.Allowed) || (verdict == policytext.Denied && passes) ||
+			(verdict == policytext.AfterApproval && d.Allowed) {
 			t.Fatalf("the outlook of %q is %s, but %+v is decided as %+v", item, verdict, r, d)
 		}
 	}

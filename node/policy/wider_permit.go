@@ -38,7 +38,8 @@ func appendWeighed(clauses []policytext.Clause, all []applying) []policytext.Cla
 		}
 		c := &clauses[len(clauses)-1]
 		for j, other := range all {
-			if j == i || other.Effect != policytext.EffectPermit || !other.coversAll || !a.tests.implies(other.tests) || other.tests.missesEventOf(a.tests) {
+			if j == i || other.Effect != policytext.EffectPermit || !other.coversAll || !a.tests.implies(other.tests) ||
+				other.tests.missesEventOf(a.tests) {
 				continue
 			}
 			hasSameTests := a.coversAll && other.tests.implies(a.tests)

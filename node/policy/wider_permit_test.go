@@ -95,7 +95,8 @@ func TestPermitsWithVoidTermsChangeNoDecision(t *testing.T) {
 		for day := range 3 {
 			now := start.AddDate(0, 0, day)
 			shown := newStore(t, nil)
-			for _, c := range slices.DeleteFunc(slices.Clone(clauses), func(c policytext.Clause) bool { return c.OverriddenBy != "" || now.Before(c.From) }) {
+			for _, c := range slices.DeleteFunc(slices.Clone(clauses),
+				func(c policytext.Clause) bool { return c.OverriddenBy != "" || now.Before(c.From) }) {
 				shown.putRules(c.Policy, rules[c.Policy])
 			}
 			engines := [2]*Engine{New(all), New(shown)}

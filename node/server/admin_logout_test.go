@@ -9,6 +9,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/revoker"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -20,7 +21,7 @@ func (p *people) openConsole(f *fixture) (o operator, token string) {
 	link := regexp.MustCompile(`class="action" href="([^"]*)"`).FindStringSubmatch(o.open(o.base).text)[1]
 	o.assertPage(o.press(o.open(html.UnescapeString(link)), "approve"), http.StatusOK, "role <b>owner")
 	for t := range f.cluster.Read().AdminTokens() {
-		if t.Name == client.ConsoleTokenName && t.RevokedIndex == 0 {
+		if t.Name == wire.ConsoleTokenName && t.RevokedIndex == 0 {
 			token = t.ID
 		}
 	}
@@ -90,7 +91,7 @@ func TestChangeAttemptedWithARevokedAdminTokenIsAudited(t *testing.T) {
 		t.Errorf("the revocation has the author %q, want %q", r.Author, gone.IssuedBy)
 	}
 	_, err = f.clusterAPI.Revoke(cluster.WithAuthor(t.Context(), gone.ID),
-		wire.RevokeRequest{Kind: raftfsm.RevokeEverything, Subject: raftfsm.Everything})
+		revoker.Request{Kind: raftfsm.RevokeEverything, Subject: raftfsm.Everything})
 	assertFailsWith(t, err, raftfsm.ErrAuthorRevoked.Error())
 	f.waitFor("an audit record of the rejection", func() bool {
 		found, err := owner.SearchAudit(t.Context(), client.AuditQuery{Token: gone.ID, Decision: "denied"})

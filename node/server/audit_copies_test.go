@@ -86,7 +86,7 @@ func TestRecordsOfAKilledEdgeAreFoundOnceAndReachANewVoter_Long(t *testing.T) {
 	a.waitForCalls("u", 3)
 	exported, err := spreadsheet.Audit(t.Context(), io.Discard, spreadsheet.OnlyRecords, a.apiClient(a.owner), client.AuditQuery{})
 	assertThat(t, "a complete export with a warning", err == nil && !exported.IsIncomplete && exported.Missing["e"] != "", exported, err)
-	report, err := client.ReadUsageReport(t.Context(), a.apiClient(a.owner), client.UsageQuery{})
+	report, err := wire.ReadUsageReport(t.Context(), a.apiClient(a.owner), wire.UsageQuery{})
 	assertThat(t, "a complete report with a warning", err == nil && !report.LacksNodes() && report.Missing()["e"] != "", report.Gaps(), err)
 	b := a.join("b", raftfsm.RoleVoter, "eu")
 	a.waitForVoters(2)

@@ -3,6 +3,8 @@ package server
 import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/storage"
+	"github.com/sallyport-gateway/sallyport/node/api/convert"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
 )
 
@@ -22,10 +24,10 @@ func OpenStopped(dataDir string) (*Stopped, error) { return cluster.OpenStopped(
 func OpenRolledBack(dataDir string) (*Stopped, error) { return cluster.OpenRolledBack(dataDir) }
 
 // CountRecoverySurvival counts what would become of users' accounts if the cluster were recovered from a stopped node.
-func CountRecoverySurvival(node *Stopped) ([]upstream.AccountSurvival, error) {
+func CountRecoverySurvival(node *Stopped) ([]wire.AccountSurvival, error) {
 	view, err := node.PreviewRecovery()
 	if err != nil {
 		return nil, err
 	}
-	return upstream.CountSurvival(view), nil
+	return convert.Survival(upstream.CountSurvival(view)), nil
 }

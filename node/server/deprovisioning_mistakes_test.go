@@ -32,7 +32,10 @@ func TestSCIMMisconfigurationsAreReported_Long(t *testing.T) {
 	var refusals []audit.Record
 	follower.waitFor("a record of the refused sign-in", func() bool {
 		for _, n := range c.nodes {
-			refusals = append(refusals, n.records(audit.Filter{Kind: string(auditrecord.KindLogin), Decision: auditrecord.Denied, User: ada.user()})...)
+			refusals = append(refusals, n.records(audit.Filter{
+				Kind: string(auditrecord.KindLogin), Decision: auditrecord.Denied,
+				User: ada.user(),
+			})...)
 		}
 		return len(refusals) > 0
 	})

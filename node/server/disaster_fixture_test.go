@@ -15,6 +15,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/backups"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity"
@@ -56,7 +57,7 @@ func newDrill(t *testing.T) *drill {
 	d.idle, d.busy = d.connectPerson("crm", "wiki"), d.connectPerson("crm", "wiki")
 	d.editor = d.newApp(f)
 	d.accessToken, d.editorToken = d.editor.redeem(f, "", d.editor.code(d.browser), nil)
-	_, err := d.client().SaveBackup(t.Context(), &d.archive)
+	_, err := d.client().SaveBackup(t.Context(), &d.archive, backups.Verify)
 	d.must(err)
 	d.kek, err = crypto.OpenKEK(t.Context(), filepath.Join(f.cfg.DataDir, "node.key"))
 	d.must(err)

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -34,7 +34,7 @@ func TestMatrixOfGroupsAgreesWithTheMembersCalls(t *testing.T) {
 			`forbid (principal is User, action, resource in Upstream::%q) unless { principal in Group::"corp#%s" };`, server, group)))
 	}
 
-	var m permissions.AccessMatrix
+	var m wire.AccessMatrix
 	assertSucceeds(t, json.Unmarshal([]byte(f.admin(http.MethodGet, "/v1/access/matrix?of=groups", "").body), &m))
 	var got []string
 	for _, row := range m.Rows {

@@ -133,7 +133,9 @@ func TestUploadsOverTheMemoryBudgetAreRefusedBeforeReachingTheUpstream_Long(t *t
 			t.Errorf("the metrics lack %q", want)
 		}
 	}
-	f.waitFor("an audit record of the refusal", func() bool { return len(f.records(audit.Filter{Agent: "A", Decision: auditrecord.Denied})) > 0 })
+	f.waitFor("an audit record of the refusal", func() bool {
+		return len(f.records(audit.Filter{Agent: "A", Decision: auditrecord.Denied})) > 0
+	})
 
 	release()
 	if _, body := f.do(rt, f.modern("u", "1", "t", large)); !strings.Contains(body, "done") {

@@ -44,7 +44,10 @@ func TestCallsThroughASharedAccountAreAuditedUnderEachCallersName(t *testing.T) 
 	}
 
 	var uses []string
-	for _, r := range s.node.records(audit.Filter{Upstream: "crm", Item: "t", Kind: string(auditrecord.KindUse), Decision: string(auditrecord.Allowed)}) {
+	for _, r := range s.node.records(audit.Filter{
+		Upstream: "crm", Item: "t", Kind: string(auditrecord.KindUse),
+		Decision: string(auditrecord.Allowed),
+	}) {
 		uses = append(uses, r.Agent+","+r.User+","+r.Credential)
 	}
 	assertThat(t, "a record of each caller", slices.Equal(uses, []string{"A,,crm:account", "B,,crm:account", "A,corp#bob,crm:account"}), uses)

@@ -291,7 +291,8 @@ func permitSecretUse(c *cluster.Node, auditLog *audit.Log) func(ctx context.Cont
 			return err
 		}
 		return auditLog.Append(ctx, audit.Record{
-			ID: rand.Text(), Kind: auditrecord.KindUse, Upstream: name, Method: auditrecord.MethodToken, Decision: auditrecord.Allowed, Credential: credential,
+			ID: rand.Text(), Kind: auditrecord.KindUse, Upstream: name, Method: auditrecord.MethodToken, Decision: auditrecord.Allowed,
+			Credential: credential,
 		})
 	}
 }

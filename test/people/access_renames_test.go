@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
@@ -62,9 +61,9 @@ func (c *company) switchFormerName() {
 	}
 	tool := pick(c.random, former)
 	c.switchedOff[tool] = !c.switchedOff[tool]
-	body := object{"tool": tool, "state": permissions.SwitchOn}
+	body := object{"tool": tool, "state": wire.SwitchOn}
 	if c.switchedOff[tool] {
-		body = object{"tool": tool, "state": permissions.SwitchOff, "allowUnknown": true}
+		body = object{"tool": tool, "state": wire.SwitchOff, "allowUnknown": true}
 	}
 	if !c.changeAccess(wire.PathSwitch, body) {
 		panic(difference{"the node refuses to switch a former name", strings.Join(former, " ")})

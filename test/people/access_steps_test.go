@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
@@ -131,7 +130,7 @@ func (c *company) post(path string, body object, byHand bool) response {
 // changeAccess previews a change, makes it unless the node refuses, and compares the preview with real calls.
 func (c *company) changeAccess(path string, body object) (isDone bool) {
 	body["upstream"] = "desk"
-	planned := wire.AccessAnswer{Preview: &permissions.AccessPreview{}}
+	planned := wire.AccessAnswer{Preview: &wire.AccessPreview{}}
 	r := c.post(path+"?dryRun=true", body, true)
 	// The node refuses a change that has nothing to do, such as the removal of access that nobody has.
 	if r.Code != http.StatusConflict && !strings.Contains(r.Body.String(), "has no exception") {
@@ -198,9 +197,9 @@ func (c *company) liftException() {
 func (c *company) switchTool() {
 	tool := c.presentName(pick(c.random, []string{"get_a", "refund"}))
 	c.switchedOff[tool] = !c.switchedOff[tool]
-	state := permissions.SwitchOn
+	state := wire.SwitchOn
 	if c.switchedOff[tool] {
-		state = permissions.SwitchOff
+		state = wire.SwitchOff
 	}
 	if !c.changeAccess(wire.PathSwitch, object{"tool": tool, "state": state}) {
 		panic(difference{"the node refuses to switch a tool " + state, tool})

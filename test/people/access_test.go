@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func TestCallsAgreeWithPreviewsAndNoRestrictionLapsesSilently(t *testing.T) {
@@ -111,12 +111,12 @@ func (c *company) callDeskWith(t callerToken, tool, arguments string) verdict {
 }
 
 // checkPreview compares a preview with the calls before and after its change. A caller whom the preview omits must notice nothing.
-func (c *company) checkPreview(p *permissions.AccessPreview, before verdicts, r response) {
+func (c *company) checkPreview(p *wire.AccessPreview, before verdicts, r response) {
 	earlier := before.best()
 	for u, got := range c.verdicts.best() {
 		want := earlier[u]
 		for _, o := range p.Outcomes {
-			if !slices.ContainsFunc(o.Callers, func(g permissions.NamedGrantee) bool { return g.Agent+g.User == u.caller }) {
+			if !slices.ContainsFunc(o.Callers, func(g wire.NamedGrantee) bool { return g.Agent+g.User == u.caller }) {
 				continue
 			}
 			want = predictedVerdict(o, u.tool)
@@ -130,7 +130,7 @@ func (c *company) checkPreview(p *permissions.AccessPreview, before verdicts, r 
 	}
 }
 
-func predictedVerdict(o *permissions.AccessOutcome, tool string) verdict {
+func predictedVerdict(o *wire.AccessOutcome, tool string) verdict {
 	switch {
 	case slices.Contains(o.Allowed, tool):
 		return isAllowed

@@ -270,7 +270,7 @@ func (n *node) waitForRevocation(id string) {
 	for limit := timeoutContext(n.t); ; {
 		tokens, err := admin.Tokens(limit, client.TokenQuery{Agent: "A"})
 		// An error response is tolerated and retried, because the node refuses admin requests until it has caught up with the leader.
-		var refused *client.Error
+		var refused *wire.Error
 		if err != nil && !errors.As(err, &refused) {
 			n.t.Fatal(err)
 		}

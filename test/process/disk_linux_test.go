@@ -195,7 +195,7 @@ func TestNodeSurvivesAFullDiskAndEnforcesRevocations(t *testing.T) {
 		t.Errorf("/readyz does not mention the disk: %s", body)
 	}
 	n.expectCallResult(t, rt, first, "cannot be recorded")
-	var refused *client.Error
+	var refused *wire.Error
 	if _, err := admin.Put(timeoutContext(t), agent("B", "r"), client.PutOptions{}); !errors.As(err, &refused) ||
 		(refused.Status != http.StatusInsufficientStorage && refused.Status != http.StatusServiceUnavailable) {
 		t.Errorf("change on a full disk = %v, want 507 or 503", err)

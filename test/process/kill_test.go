@@ -270,7 +270,7 @@ func TestKilledNodeKeepsAcknowledgedWrites_Long(t *testing.T) {
 			admin := n.admin()
 			busy.Go(func() {
 				err := w.write(t, admin)
-				var refused *client.Error
+				var refused *wire.Error
 				if errors.As(err, &refused) {
 					t.Errorf("the node refused a write: %v", err)
 				}

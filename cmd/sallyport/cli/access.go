@@ -9,7 +9,6 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
@@ -20,7 +19,7 @@ func (a *app) access() *cobra.Command {
 
 // accessFlags holds the flags that giving and removing share.
 type accessFlags struct {
-	holder      permissions.Holder
+	holder      wire.Holder
 	message     string
 	dryRun, yes bool
 }
@@ -37,7 +36,7 @@ func (f *accessFlags) add(c *cobra.Command, hint string) {
 	})
 }
 
-func addHolderFlags(c *cobra.Command, holder *permissions.Holder) {
+func addHolderFlags(c *cobra.Command, holder *wire.Holder) {
 	flags := c.Flags()
 	flags.Var(onceValue{&holder.Group}, "group", "a group, by its name or as IDP#NAME")
 	flags.Var(onceValue{&holder.User}, "user", "a person, by email address, login or id")
@@ -79,7 +78,7 @@ func splitTarget(text string) (upstream, tool string, err error) {
 
 func (a *app) accessGive() *cobra.Command {
 	var f accessFlags
-	var g permissions.Grant
+	var g wire.Grant
 	c := streamingCommand(&cobra.Command{
 		Use:   "give SERVER[/TOOL]...",
 		Short: "Let a group, a person, an agent or everyone use a server",
@@ -146,7 +145,7 @@ The server or the caller may have been deleted. Write a group or person of a del
 		if err != nil {
 			return err
 		}
-		w := permissions.Withdrawal{Holder: f.holder, Upstream: upstream, Tool: tool, AllowUnknown: allowUnknown, Exception: exception}
+		w := wire.Withdrawal{Holder: f.holder, Upstream: upstream, Tool: tool, AllowUnknown: allowUnknown, Exception: exception}
 		return a.changeAccess(ctx, c, f, func(ctx context.Context, terms wire.AccessTerms, dryRun bool) (wire.AccessAnswer, error) {
 			return node.RemoveAccess(ctx, wire.WithdrawalRequest{Withdrawal: w, AccessTerms: terms}, dryRun)
 		})
@@ -195,7 +194,7 @@ func (a *app) changeAccess(ctx context.Context, c *cobra.Command, f accessFlags,
 	return a.printAccessChange(c, answer, f.dryRun)
 }
 
-func notePreview(c *cobra.Command, p *permissions.AccessPreview) {
+func notePreview(c *cobra.Command, p *wire.AccessPreview) {
 	note(c, "%s", p.Summary)
 	for _, o := range p.Outcomes {
 		note(c, "  %s: %s", o.Who(), o.Description)

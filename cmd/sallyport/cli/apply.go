@@ -163,7 +163,7 @@ func clusterNotes(ctx context.Context, node *client.Client, documents []manifest
 
 // explainChangeError adds file positions to the problems of documents, and says what to do if the outcome of a change is unknown.
 func explainChangeError(err error, wanted []*manifest.Document, dryRun bool) error {
-	refused, isRefusal := errors.AsType[*client.Error](err)
+	refused, isRefusal := errors.AsType[*wire.Error](err)
 	if err == nil || (dryRun && !isRefusal) {
 		return err
 	}

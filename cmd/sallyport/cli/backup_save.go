@@ -18,6 +18,8 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/durable"
 	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/backups"
+	"github.com/sallyport-gateway/sallyport/node/api/convert"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/keys/nodekey"
 	"github.com/sallyport-gateway/sallyport/node/server"
@@ -123,7 +125,10 @@ func (s *backupSaver) saveRunning(c *cobra.Command, path string) (meta wire.Back
 		return meta, err
 	}
 	defer done()
-	if meta, err = s.storeVerified(c, path, node.DownloadBackup); err != nil {
+	download := func(ctx context.Context, to io.Writer) (wire.BackupMeta, error) {
+		return node.DownloadBackup(ctx, to, backups.Verify)
+	}
+	if meta, err = s.storeVerified(c, path, download); err != nil {
 		return meta, err
 	}
 	if err := node.ConfirmBackup(c.Context(), meta); err != nil {
@@ -206,7 +211,7 @@ func (s *backupSaver) saveStopped(c *cobra.Command, path, version string) (meta 
 			"prefer another voter, even one with a shorter log", node.Node)
 	}
 	return s.store(c, path, func(_ context.Context, to io.Writer) (wire.BackupMeta, error) {
-		return prepared.Meta(), prepared.Write(to)
+		return convert.BackupMeta(prepared.Meta()), prepared.Write(to)
 	})
 }
 

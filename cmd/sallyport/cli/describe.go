@@ -9,7 +9,6 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
@@ -22,7 +21,7 @@ type description struct {
 	Problems    *wire.UserProblems `json:"problems,omitempty"`
 	Members     []*wire.User       `json:"members,omitempty"`
 	// Access is what an agent or user may use, or who may use an upstream.
-	Access *permissions.AccessReport `json:"access,omitempty"`
+	Access *wire.AccessReport `json:"access,omitempty"`
 	// State says whether an upstream works.
 	State *wire.UpstreamState `json:"state,omitempty"`
 }
@@ -61,7 +60,7 @@ auditor.`,
 			d.Access = readAccess(ctx, c, node, client.AccessQuery{Agent: args[1]})
 			d.Tokens, err = node.Tokens(ctx, client.TokenQuery{Agent: args[1]})
 		case manifest.KindPolicy:
-			var overrides []permissions.Override
+			var overrides []wire.Override
 			overrides, err = node.Overrides(ctx, args[1])
 			for _, o := range overrides {
 				d.Warnings = append(d.Warnings, o.Note())

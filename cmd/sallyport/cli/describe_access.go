@@ -8,13 +8,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sallyport-gateway/sallyport/node/api/client"
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 const maxAccessItems = 1000
 
 // readAccess returns nil if the node cannot answer or the role may not ask, which must not fail the command.
-func readAccess(ctx context.Context, c *cobra.Command, node *client.Client, q client.AccessQuery) *permissions.AccessReport {
+func readAccess(ctx context.Context, c *cobra.Command, node *client.Client, q client.AccessQuery) *wire.AccessReport {
 	report, err := node.Access(ctx, q, client.Page{Limit: maxAccessItems})
 	if err != nil {
 		note(c, "who may use what is not shown: %s", err)
@@ -29,7 +29,7 @@ func readAccess(ctx context.Context, c *cobra.Command, node *client.Client, q cl
 // maxTermsWidth keeps one long condition from widening every row. -o json has the whole text.
 const maxTermsWidth = 160
 
-func accessTable(t *table, report *permissions.AccessReport) {
+func accessTable(t *table, report *wire.AccessReport) {
 	if len(report.Items) == 0 {
 		t.line("no policy permits anything")
 	}
@@ -37,7 +37,7 @@ func accessTable(t *table, report *permissions.AccessReport) {
 }
 
 // accessRows writes the items of a report, if it has any, and then its notes.
-func accessRows(t *table, report *permissions.AccessReport) {
+func accessRows(t *table, report *wire.AccessReport) {
 	header := []string{"WHO", "MAY USE", "ACCESS", "POLICIES", "TERMS"}
 	if slices.ContainsFunc(report.Items, hasDescriptions) { // the report about an upstream has none
 		header = append(header, "DESCRIPTION")
@@ -83,6 +83,6 @@ func accessRows(t *table, report *permissions.AccessReport) {
 	}
 }
 
-func hasDescriptions(a *permissions.UpstreamAccess) bool {
-	return slices.ContainsFunc(a.Tools, func(tool permissions.ItemAccess) bool { return tool.Description != "" })
+func hasDescriptions(a *wire.UpstreamAccess) bool {
+	return slices.ContainsFunc(a.Tools, func(tool wire.ItemAccess) bool { return tool.Description != "" })
 }

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func TestAccessTableOmitsTheDescriptionColumnIfNoToolHasADescription(t *testing.T) {
@@ -14,9 +14,9 @@ func TestAccessTableOmitsTheDescriptionColumnIfNoToolHasADescription(t *testing.
 	} {
 		var out strings.Builder
 		rows := newTable(&out, screen{})
-		accessTable(rows, &permissions.AccessReport{Items: []*permissions.UpstreamAccess{{
-			Grantee: permissions.Grantee{Agent: "A"}, Upstream: "crm",
-			Tools: []permissions.ItemAccess{{Name: "get", Description: description, Verdict: "allowed"}},
+		accessTable(rows, &wire.AccessReport{Items: []*wire.UpstreamAccess{{
+			Grantee: wire.Grantee{Agent: "A"}, Upstream: "crm",
+			Tools: []wire.ItemAccess{{Name: "get", Description: description, Verdict: "allowed"}},
 		}}})
 		if err := rows.end(); err != nil {
 			t.Fatal(err)

@@ -102,7 +102,7 @@ func toolUsageLines(t *table, r wire.ToolReport) {
 	if r.Usage.Incomplete {
 		t.line("warning: there were too many names to count each apart, so some calls may be missing")
 	}
-	byAgent := client.UsageTable{By: "agent", Usage: *r.Usage}
+	byAgent := wire.UsageTable{By: "agent", Usage: *r.Usage}
 	byAgent.Omitted = 0 // the table would recommend a flag that this command lacks
 	writeUsageTable(t, byAgent)
 	if r.Usage.Omitted > 0 {

@@ -79,7 +79,7 @@ func exportAudit(c *cobra.Command, node *client.Client, q client.AuditQuery) err
 }
 
 // exportUsage writes usage as CSV. Like exportAudit, it does not run under the timeout of the whole command.
-func exportUsage(c *cobra.Command, node *client.Client, q client.UsageQuery) error {
+func exportUsage(c *cobra.Command, node *client.Client, q wire.UsageQuery) error {
 	report, err := spreadsheet.Usage(c.Context(), c.OutOrStdout(), spreadsheet.OnlyRecords, node, q)
 	if len(report.Tables) > 0 {
 		noteUsageGaps(c, report)
@@ -87,7 +87,7 @@ func exportUsage(c *cobra.Command, node *client.Client, q client.UsageQuery) err
 	if err != nil {
 		return err
 	}
-	if slices.ContainsFunc(report.Tables, func(t client.UsageTable) bool { return t.Omitted > 0 }) {
+	if slices.ContainsFunc(report.Tables, func(t wire.UsageTable) bool { return t.Omitted > 0 }) {
 		note(c, "exported only the first %d rows of each table; omit --limit for all", q.Limit)
 	}
 	if report.LacksNodes() {

@@ -41,7 +41,7 @@ func (a *app) describeGroup(ctx context.Context, c *cobra.Command, node *client.
 		return err
 	}
 	members, err := node.GroupMembers(ctx, group.ID)
-	if refused, ok := errors.AsType[*client.Error](err); ok && refused.Status == http.StatusForbidden {
+	if refused, ok := errors.AsType[*wire.Error](err); ok && refused.Status == http.StatusForbidden {
 		note(c, "the members are not shown: %s", err)
 	} else if err != nil {
 		return err

@@ -303,7 +303,7 @@ var errOtherCredential = errors.New("the gateway already has a server with this 
 // isAsStored reports whether u equals the stored upstream. It uses a dry run, because only the node can compare secrets.
 func isAsStored(ctx context.Context, node *client.Client, u *manifest.Upstream) (bool, error) {
 	answer, err := node.Put(ctx, u, client.PutOptions{DryRun: true})
-	if refused, ok := errors.AsType[*client.Error](err); ok && refused.Status == http.StatusUnprocessableEntity {
+	if refused, ok := errors.AsType[*wire.Error](err); ok && refused.Status == http.StatusUnprocessableEntity {
 		// The stored secrets are bound to another URL.
 		return false, nil
 	}

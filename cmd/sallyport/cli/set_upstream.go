@@ -27,7 +27,7 @@ func (e *fieldEdit) discoverGrant(ctx context.Context, c *cobra.Command, node *c
 		note(c, notAsked, obstacle)
 		return nil
 	}
-	if refusal, ok := errors.AsType[*client.Error](err); ok && len(refusal.Details) > 0 {
+	if refusal, ok := errors.AsType[*wire.Error](err); ok && len(refusal.Details) > 0 {
 		return err // the details name the fields to correct, and the server was not asked
 	}
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/timetext"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/tokenref"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
@@ -139,7 +140,7 @@ func (a *app) tokenRevoke() *cobra.Command {
 
 // tokenReference converts a token's id, its name or the token itself into a reference that is safe to send to a node.
 func tokenReference(text string) (string, error) {
-	reference, err := wire.TokenReference(text)
+	reference, err := tokenref.From(text)
 	if err != nil {
 		return "", usageError{err.Error()}
 	}

@@ -6,12 +6,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sallyport-gateway/sallyport/node/api/client"
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func (a *app) toolOff() *cobra.Command {
-	s := &permissions.ToolSwitch{State: permissions.SwitchOff}
+	s := &wire.ToolSwitch{State: wire.SwitchOff}
 	c := a.switchCommand(s, &cobra.Command{
 		Use:   "off SERVER/TOOL",
 		Short: "Switch a tool off for all people and agents",
@@ -25,7 +24,7 @@ Calls that are running will finish. To cancel all running calls to the server, u
 }
 
 func (a *app) toolOn() *cobra.Command {
-	return a.switchCommand(&permissions.ToolSwitch{State: permissions.SwitchOn}, &cobra.Command{
+	return a.switchCommand(&wire.ToolSwitch{State: wire.SwitchOn}, &cobra.Command{
 		Use:   "on SERVER/TOOL",
 		Short: "Switch a tool on again",
 		Long: `Delete the policy that "tool off" wrote, so that the other rules decide again. The command shows who gets the tool back,
@@ -33,7 +32,7 @@ and names other rules that deny it. At a terminal, it asks before it changes any
 	})
 }
 
-func (a *app) switchCommand(s *permissions.ToolSwitch, command *cobra.Command) *cobra.Command {
+func (a *app) switchCommand(s *wire.ToolSwitch, command *cobra.Command) *cobra.Command {
 	var f accessFlags
 	f.addTerms(command)
 	command.Args = args(1, 1, "a tool, as SERVER/TOOL")

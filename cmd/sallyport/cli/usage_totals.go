@@ -14,7 +14,7 @@ import (
 )
 
 func (a *app) usageTotals() *cobra.Command {
-	q := client.UsageQuery{Period: "24h"}
+	q := wire.UsageQuery{Period: "24h"}
 	var tool client.AuditQuery
 	c := adminCommand(&cobra.Command{
 		Use:   "usage",
@@ -77,7 +77,7 @@ table, so filter by its first column before you add numbers up.`,
 	c.PreRunE = func(*cobra.Command, []string) error {
 		q.By = apiWord(q.By)
 		for by := range strings.SplitSeq(q.By, ",") {
-			if all := (client.UsageQuery{}).Breakdowns(); q.By != "" && !slices.Contains(all, by) {
+			if all := (wire.UsageQuery{}).Breakdowns(); q.By != "" && !slices.Contains(all, by) {
 				return usagef("calls cannot be counted by %q: give --by one or more of %s", by, commandWord(strings.Join(all, ", ")))
 			}
 		}
@@ -100,15 +100,15 @@ func describeUsageTotal(u wire.Usage) string {
 }
 
 // readUsage reads the breakdowns only for tables. JSON and YAML hold one answer of the API.
-func (a *app) readUsage(ctx context.Context, node *client.Client, q client.UsageQuery) (client.UsageReport, error) {
+func (a *app) readUsage(ctx context.Context, node *client.Client, q wire.UsageQuery) (wire.UsageReport, error) {
 	if a.format == "table" {
-		return client.ReadUsageReport(ctx, node, q)
+		return wire.ReadUsageReport(ctx, node, q)
 	}
 	whole, err := node.Usage(ctx, q)
-	return client.UsageReport{Tables: []client.UsageTable{{By: q.By, Usage: whole}}}, err
+	return wire.UsageReport{Tables: []wire.UsageTable{{By: q.By, Usage: whole}}}, err
 }
 
-func writeUsageTable(t *table, u client.UsageTable) {
+func writeUsageTable(t *table, u wire.UsageTable) {
 	if len(u.Groups) == 0 {
 		return
 	}
@@ -139,7 +139,7 @@ func writeUsageTable(t *table, u client.UsageTable) {
 }
 
 // noteUsageGaps warns once about each reason why figures may be too low.
-func noteUsageGaps(c *cobra.Command, report client.UsageReport) {
+func noteUsageGaps(c *cobra.Command, report wire.UsageReport) {
 	for _, gap := range report.Gaps() {
 		note(c, "warning: %s", gap)
 	}

@@ -38,7 +38,7 @@ func noteUnknownUser(ctx context.Context, c *cobra.Command, node *client.Client,
 		return
 	}
 	_, err := node.User(ctx, user)
-	if refused, ok := errors.AsType[*client.Error](err); ok && refused.Status == http.StatusNotFound {
+	if refused, ok := errors.AsType[*wire.Error](err); ok && refused.Status == http.StatusNotFound {
 		note(c, "warning: %s", err)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli/profile"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // verifyToken checks that the node accepts the token in access, so that an invalid token never replaces a stored one. It returns the
@@ -40,6 +41,6 @@ func verifyAdminToken(ctx context.Context, access profile.Access) error {
 
 // isRefused reports whether err is a node's rejection of the token.
 func isRefused(err error) bool {
-	var refused *client.Error
+	var refused *wire.Error
 	return errors.As(err, &refused) && refused.Status == http.StatusUnauthorized
 }

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/timetext"
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
@@ -21,23 +20,23 @@ import (
 type AccessQuery struct{ Agent, User, Upstream string }
 
 // Access reads what an agent or user may use, or who may use an upstream.
-func (c *Client) Access(ctx context.Context, q AccessQuery, p Page) (permissions.AccessReport, error) {
+func (c *Client) Access(ctx context.Context, q AccessQuery, p Page) (wire.AccessReport, error) {
 	query := queryOf(map[string]string{
 		"agent": q.Agent, "user": q.User, "upstream": q.Upstream, "limit": strconv.Itoa(p.Limit), "after": p.After,
 	})
-	return get[permissions.AccessReport](ctx, c, wire.PathAccess, query)
+	return get[wire.AccessReport](ctx, c, wire.PathAccess, query)
 }
 
 // AccessMatrix reads a page of the access matrix. query holds the operation's parameters.
-func (c *Client) AccessMatrix(ctx context.Context, query url.Values) (permissions.AccessMatrix, error) {
-	m, err := get[permissions.AccessMatrix](ctx, c, wire.PathMatrix, query)
+func (c *Client) AccessMatrix(ctx context.Context, query url.Values) (wire.AccessMatrix, error) {
+	m, err := get[wire.AccessMatrix](ctx, c, wire.PathMatrix, query)
 	if isRefusedAt(err, "query.sparse") { // 0.8.0 has only the full matrix, whose cells do not name their upstreams
 		query = maps.Clone(query)
 		query.Del("sparse")
-		m, err = get[permissions.AccessMatrix](ctx, c, wire.PathMatrix, query)
+		m, err = get[wire.AccessMatrix](ctx, c, wire.PathMatrix, query)
 	}
 	if query.Get("of") == "groups" && isRefusedAt(err, "query.of") {
-		err = &Error{Status: http.StatusNotImplemented, Detail: "this node or its voter runs 0.7.0 or older, and has no matrix of groups: " +
+		err = &wire.Error{Status: http.StatusNotImplemented, Detail: "this node or its voter runs 0.7.0 or older, and has no matrix of groups: " +
 			"ask an upgraded voter"}
 	}
 	return m, err
@@ -56,7 +55,7 @@ func (c *Client) GiveAccess(ctx context.Context, g wire.GrantRequest, dryRun boo
 
 // RemoveAccess removes the access of one holder and nobody else's, or previews that.
 func (c *Client) RemoveAccess(ctx context.Context, w wire.WithdrawalRequest, dryRun bool) (wire.AccessAnswer, error) {
-	w.Method = permissions.MethodOnly
+	w.Method = wire.MethodOnly
 	answer, err := changeAccess(ctx, c, wire.PathWithdrawal, w, dryRun)
 	if isFieldRefused(err, "method") {
 		err = errOlderLeader("0.5.0")
@@ -91,8 +90,8 @@ func ResolveUntil(text string, now time.Time) string {
 func isFieldRefused(err error, field string) bool { return isRefusedAt(err, "body."+field) }
 
 func isRefusedAt(err error, location string) bool {
-	refused, ok := errors.AsType[*Error](err)
-	return ok && slices.ContainsFunc(refused.Details, func(d Detail) bool { return d.Location == location })
+	refused, ok := errors.AsType[*wire.Error](err)
+	return ok && slices.ContainsFunc(refused.Details, func(d wire.Detail) bool { return d.Location == location })
 }
 
 func changeAccess[R wire.GrantRequest | wire.WithdrawalRequest | wire.SwitchRequest](
@@ -107,13 +106,13 @@ func changeAccess[R wire.GrantRequest | wire.WithdrawalRequest | wire.SwitchRequ
 }
 
 func errOlderLeader(release string) error {
-	return &Error{Status: http.StatusNotImplemented, Detail: "nothing was changed, because this node or the leader runs " + release +
+	return &wire.Error{Status: http.StatusNotImplemented, Detail: "nothing was changed, because this node or the leader runs " + release +
 		" or older: finish the upgrade, or edit the policies and apply them"}
 }
 
 // AccessRules reads the permits and forbids that concern an upstream.
-func (c *Client) AccessRules(ctx context.Context, upstream string) (permissions.AccessRules, error) {
-	return get[permissions.AccessRules](ctx, c, wire.PathAccessRules, url.Values{"upstream": {upstream}})
+func (c *Client) AccessRules(ctx context.Context, upstream string) (wire.AccessRules, error) {
+	return get[wire.AccessRules](ctx, c, wire.PathAccessRules, url.Values{"upstream": {upstream}})
 }
 
 // RuleUser finds the user whom a rule should name, by id, verified email address or provisioned login.
@@ -125,13 +124,16 @@ func (c *Client) RuleUser(ctx context.Context, name string) (wire.RuleUser, erro
 func (c *Client) Entitlements(ctx context.Context, after string) (wire.EntitlementList, error) {
 	list, err := get[wire.EntitlementList](ctx, c, wire.PathEntitlements, queryOf(map[string]string{"after": after}))
 	if IsNotFound(err) {
-		err = &Error{Status: http.StatusNotImplemented, Detail: "this node runs 0.6.0 or older, and cannot export access: ask an upgraded node"}
+		err = &wire.Error{
+			Status: http.StatusNotImplemented,
+			Detail: "this node runs 0.6.0 or older, and cannot export access: ask an upgraded node",
+		}
 	}
 	return list, err
 }
 
 // Overrides reads the limits and end dates of some policies that wider permits defeat. A node of 0.8.0 reports none.
-func (c *Client) Overrides(ctx context.Context, policies ...string) ([]permissions.Override, error) {
+func (c *Client) Overrides(ctx context.Context, policies ...string) ([]wire.Override, error) {
 	list, err := get[wire.Overrides](ctx, c, wire.PathOverrides, url.Values{"policy": policies})
 	if IsNotFound(err) {
 		return nil, nil

@@ -24,14 +24,15 @@ func (c *Client) ForNode(origin string) *Client {
 	return &Client{origin: strings.TrimSuffix(origin, "/"), token: c.token, transport: c.transport}
 }
 
-// SaveBackup streams a backup to w and verifies its checksums. After an error, the data in w is not a usable backup.
-func (c *Client) SaveBackup(ctx context.Context, w io.Writer) (wire.BackupMeta, error) {
-	return c.getBackup(ctx, w, nil)
+// SaveBackup streams a backup to w and through verify, which knows the format of archives. After an error, the data in w is not a usable
+// backup.
+func (c *Client) SaveBackup(ctx context.Context, w io.Writer, verify wire.BackupVerifier) (wire.BackupMeta, error) {
+	return c.getBackup(ctx, w, verify, nil)
 }
 
 // DownloadBackup is like SaveBackup, but the cluster counts the backup only after ConfirmBackup.
-func (c *Client) DownloadBackup(ctx context.Context, w io.Writer) (wire.BackupMeta, error) {
-	return c.getBackup(ctx, w, http.Header{wire.HeaderWillConfirm: {"true"}})
+func (c *Client) DownloadBackup(ctx context.Context, w io.Writer, verify wire.BackupVerifier) (wire.BackupMeta, error) {
+	return c.getBackup(ctx, w, verify, http.Header{wire.HeaderWillConfirm: {"true"}})
 }
 
 // ConfirmBackup tells the cluster that an archive has been stored.
@@ -44,13 +45,13 @@ func (c *Client) ConfirmBackup(ctx context.Context, archive wire.BackupMeta) err
 	return c.sendNoContent(ctx, request{method: http.MethodPost, path: wire.PathBackupConfirm})
 }
 
-func (c *Client) getBackup(ctx context.Context, w io.Writer, header http.Header) (wire.BackupMeta, error) {
+func (c *Client) getBackup(ctx context.Context, w io.Writer, verify wire.BackupVerifier, header http.Header) (wire.BackupMeta, error) {
 	resp, err := c.send(transport.WithLargeDownload(ctx), request{method: http.MethodGet, path: wire.PathBackup, header: header})
 	if err != nil {
 		return wire.BackupMeta{}, err
 	}
 	defer resp.Body.Close()
-	meta, err := wire.ReadBackup(bufio.NewReaderSize(io.TeeReader(resp.Body, w), 256<<10))
+	meta, err := verify(bufio.NewReaderSize(io.TeeReader(resp.Body, w), 256<<10))
 	if err != nil {
 		return meta, fmt.Errorf("verify the downloaded backup: %w", err)
 	}

@@ -73,8 +73,11 @@ func completeLosses(items []wire.ChangedResource) {
 // explainMissingRoute replaces the error of a node that has neither changes nor revisions.
 func explainMissingRoute(err error) error {
 	if IsNotFound(err) || hasStatus(err, http.StatusMethodNotAllowed) {
-		return &Error{Status: http.StatusNotImplemented, Detail: "the node runs a release older than 0.2.0, or does not serve the admin API " +
-			"at this address: upgrade the node, or check --addr"}
+		return &wire.Error{
+			Status: http.StatusNotImplemented,
+			Detail: "the node runs a release older than 0.2.0, or does not serve the admin API " +
+				"at this address: upgrade the node, or check --addr",
+		}
 	}
 	return err
 }

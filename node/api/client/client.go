@@ -3,7 +3,6 @@ package client
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -15,7 +14,6 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
@@ -50,37 +48,11 @@ func (c *Client) FromFiles() *Client {
 	return &next
 }
 
-// Error is an error response from the node, decoded from its problem document (RFC 9457).
-type Error struct {
-	Status  int // the HTTP status code
-	Detail  string
-	Details []Detail
-}
-
-// Detail is one validation error within an Error.
-type Detail struct {
-	Message  string `json:"message"`
-	Location string `json:"location"` // the invalid field, such as body.spec.url
-}
-
-// Error returns the node's message, followed by one line per detail.
-func (e *Error) Error() string {
-	text := cmp.Or(e.Detail, strings.ToLower(http.StatusText(e.Status)))
-	for _, d := range e.Details {
-		text += "\n  "
-		if field := strings.TrimPrefix(strings.TrimPrefix(d.Location, "body"), "."); field != "" {
-			text += field + ": "
-		}
-		text += d.Message
-	}
-	return text
-}
-
 // IsNotFound reports whether err is a 404 response.
 func IsNotFound(err error) bool { return hasStatus(err, http.StatusNotFound) }
 
 func hasStatus(err error, status int) bool {
-	var refused *Error
+	var refused *wire.Error
 	return errors.As(err, &refused) && refused.Status == status
 }
 
@@ -133,7 +105,7 @@ func (c *Client) authorize(r *http.Request) {
 }
 
 func responseError(resp *http.Response) error {
-	refused := &Error{Status: resp.StatusCode}
+	refused := &wire.Error{Status: resp.StatusCode}
 	if mediaType, _, _ := strings.Cut(resp.Header.Get("Content-Type"), ";"); mediaType != "application/problem+json" {
 		refused.Detail = fmt.Sprintf("the response (%s) is not from the admin API: check the address", resp.Status)
 		if r := resp.Request; r != nil && r.URL.Scheme == "http" {
@@ -142,8 +114,8 @@ func responseError(resp *http.Response) error {
 		return refused
 	}
 	var problem struct {
-		Detail string   `json:"detail"`
-		Errors []Detail `json:"errors"`
+		Detail string        `json:"detail"`
+		Errors []wire.Detail `json:"errors"`
 	}
 	if err := decode(resp.Body, &problem); err != nil {
 		return err
@@ -193,15 +165,6 @@ func decode(body io.Reader, into any) error {
 		return fmt.Errorf("read the node's response: %w", err)
 	}
 	return nil
-}
-
-// Problems converts the error's details to problems, which can be located in the document that was sent.
-func (e *Error) Problems() (problems manifest.Problems) {
-	for _, d := range e.Details {
-		pointer := strings.ReplaceAll(strings.TrimPrefix(d.Location, "body"), ".", "/")
-		problems = append(problems, manifest.Problem{Pointer: pointer, Message: d.Message})
-	}
-	return problems
 }
 
 // postNoContent sends body as JSON and ignores the response's body.

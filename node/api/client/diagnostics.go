@@ -37,7 +37,7 @@ func (c *Client) Discover(ctx context.Context, r wire.DiscoveryRequest) (wire.Di
 // RegionObstacle returns why Discover has failed if no node of the server's regions could ask the server, and otherwise "". That must not
 // keep a server from being added, because its region's first node may join later.
 func RegionObstacle(err error) string {
-	failure, ok := errors.AsType[*Error](err)
+	failure, ok := errors.AsType[*wire.Error](err)
 	if ok && failure.Status == http.StatusBadGateway && len(failure.Details) == 1 && failure.Details[0].Location == "body.regions" {
 		return failure.Details[0].Message
 	}
@@ -46,8 +46,8 @@ func RegionObstacle(err error) string {
 
 // isUnknownField reports whether a node has refused a request because its version does not know a field of the body.
 func isUnknownField(err error, field string) bool {
-	refused, ok := errors.AsType[*Error](err)
-	return ok && slices.Contains(refused.Details, Detail{Message: "unexpected property", Location: "body." + field})
+	refused, ok := errors.AsType[*wire.Error](err)
+	return ok && slices.Contains(refused.Details, wire.Detail{Message: "unexpected property", Location: "body." + field})
 }
 
 // CheckRedaction tries a redaction on a sample.

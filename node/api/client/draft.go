@@ -91,7 +91,7 @@ func (c *Client) AdminEntry(ctx context.Context, provider, name string) (string,
 	}
 	subject, isOfProvider := strings.CutPrefix(found.ID, prefix)
 	if !isOfProvider {
-		return "", &Error{Status: http.StatusUnprocessableEntity, Detail: fmt.Sprintf(
+		return "", &wire.Error{Status: http.StatusUnprocessableEntity, Detail: fmt.Sprintf(
 			"%q is no known user of identity provider %s: have them sign in once, or write user:SUBJECT or group:ID", name, provider)}
 	}
 	return raftfsm.AdminUser + subject, nil
@@ -142,8 +142,11 @@ func (c *Client) keepRevocation(ctx context.Context, stored, next *manifest.Upst
 	id := raftfsm.CredentialID(record.Name, raftfsm.SubjectGateway)
 	all, err := c.Credentials(ctx, CredentialQuery{Upstream: record.Name})
 	if slices.ContainsFunc(all, func(one *wire.Credential) bool { return one.ID == id && one.State == raftfsm.CredentialRevoked }) {
-		return &Error{Status: http.StatusConflict, Detail: fmt.Sprintf("credential %s is revoked, and a write of the server would end that: "+
-			"first give it a new key or secret, or apply the output of `sallyport get server %s -o yaml`", id, record.Name)}
+		return &wire.Error{
+			Status: http.StatusConflict,
+			Detail: fmt.Sprintf("credential %s is revoked, and a write of the server would end that: "+
+				"first give it a new key or secret, or apply the output of `sallyport get server %s -o yaml`", id, record.Name),
+		}
 	}
 	return err
 }

@@ -9,14 +9,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
-	"github.com/sallyport-gateway/sallyport/node/identity/admins"
 )
-
-// ConsoleCookie is the name of the console's session cookie. The gateway knows it too, so that signing out there ends the console session.
-const ConsoleCookie = admins.ConsoleCookie
-
-// ConsoleTokenName is the name of the admin token that the web console obtains when a user signs in.
-const ConsoleTokenName = admins.ConsoleTokenName
 
 // NewVerifier returns a PKCE verifier (RFC 7636), which binds a sign-in to the client that began it.
 func NewVerifier() crypto.Secret { return crypto.SecretString(rand.Text() + rand.Text()) }
@@ -28,10 +21,10 @@ type Login struct {
 }
 
 // Issuer returns the cluster's public URL, which must match the iss parameter of the redirect.
-func (l Login) Issuer() string { return strings.TrimSuffix(l.URL, admins.PathConfirm) }
+func (l Login) Issuer() string { return strings.TrimSuffix(l.URL, wire.PathConfirm) }
 
 // ConsoleCallback returns the console's redirect URL, the only one besides loopback that may receive the code.
-func (l Login) ConsoleCallback() string { return l.Issuer() + admins.PathConsoleCallback }
+func (l Login) ConsoleCallback() string { return l.Issuer() + wire.PathConsoleCallback }
 
 // ConfirmURL returns the URL of a confirmation page that afterwards sends the browser to redirect, with the code and state.
 func (l Login) ConfirmURL(redirect, state string) string {
@@ -40,7 +33,7 @@ func (l Login) ConfirmURL(redirect, state string) string {
 
 // BeginLogin fetches the URL at which the user signs in. It needs no token, and the node stores nothing.
 func (c *Client) BeginLogin(ctx context.Context, verifier crypto.Secret) (Login, error) {
-	challenge := admins.Challenge(verifier)
+	challenge := crypto.PKCEChallenge(verifier)
 	q := request{method: http.MethodGet, path: wire.PathLogin, query: url.Values{"challenge": {challenge}}}
 	page, err := fetch[wire.LoginPage](ctx, c, q)
 	return Login{page, challenge}, err

@@ -13,11 +13,10 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
-	"github.com/sallyport-gateway/sallyport/node/identity"
 )
 
 // AdminAudience returns the audience that a workload's token needs in order to administer the gateway at a public URL.
-func AdminAudience(publicURL string) string { return publicURL + identity.AdminAudiencePath }
+func AdminAudience(publicURL string) string { return publicURL + wire.AdminAudiencePath }
 
 // HasAdminAudience reports whether a token is a JWT that says it is meant for the admin API of some gateway. It verifies nothing.
 func HasAdminAudience(token crypto.Secret) bool {
@@ -28,7 +27,7 @@ func HasAdminAudience(token crypto.Secret) bool {
 	if err != nil || parsed.UnsafeClaimsWithoutVerification(&claims) != nil {
 		return false
 	}
-	return len(claims.Audience) == 1 && strings.HasSuffix(claims.Audience[0], identity.AdminAudiencePath)
+	return len(claims.Audience) == 1 && strings.HasSuffix(claims.Audience[0], wire.AdminAudiencePath)
 }
 
 // TradeWorkloadToken trades the client's token, which a platform has issued to a job or pod, and returns a client that has the resulting

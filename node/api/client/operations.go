@@ -21,7 +21,7 @@ func (c *Client) IssueToken(ctx context.Context, r wire.TokenRequest) (wire.Issu
 	return post[wire.IssuedToken](ctx, c, "/v1/tokens", r)
 }
 
-// RotateToken replaces the gateway token named by reference (see wire.TokenReference). The old token expires after overlap.
+// RotateToken replaces the gateway token with this id, name or hash. The old token expires after overlap.
 func (c *Client) RotateToken(ctx context.Context, reference string, overlap time.Duration) (wire.RotatedToken, error) {
 	lasts := manifest.Duration(overlap)
 	return post[wire.RotatedToken](ctx, c, "/v1/tokens/"+url.PathEscape(reference)+"/rotate", wire.RotationRequest{Overlap: &lasts})
@@ -239,7 +239,7 @@ func (c *Client) CheckPolicy(ctx context.Context, r wire.PolicyRequest) (wire.Po
 // AuditQuery filters audit records. An empty field matches all.
 type AuditQuery struct {
 	Node, Agent, User, Upstream, Item, Kind, Decision, ID, Trace string
-	Token                                                        string // a token's id, name or hash, as wire.TokenReference returns it
+	Token                                                        string // a token's id, name or hash (see wire.HashPrefix)
 	Before                                                       string // the pagination cursor: the Older field of the previous page
 	Approval                                                     string
 	Only                                                         string // calls, failures or activity

@@ -10,7 +10,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
-	"github.com/sallyport-gateway/sallyport/node/identity/issuer"
 )
 
 // DiscoverIssuer tests whether users could sign in at an issuer.
@@ -58,7 +57,7 @@ func (c *Client) IssuerProblems(ctx context.Context, providers []string, patienc
 // IssuerCondition returns the result of a node's last attempt to fetch an identity provider's metadata and keys.
 func IssuerCondition(node wire.Status, provider string) health.Condition {
 	for _, c := range node.Conditions {
-		if c.Kind == health.IdentityProvider && c.Subject == provider+"/"+string(issuer.PartKeys) {
+		if c.Kind == health.IdentityProvider && c.Subject == provider+"/"+wire.PartKeys {
 			return c
 		}
 	}

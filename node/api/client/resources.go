@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
@@ -31,7 +30,7 @@ type Applied struct {
 	Warnings      []string
 	Notes         []string // the Warnings that only inform
 	Calls         []wire.CallChange
-	Overrides     []permissions.Override
+	Overrides     []wire.Override
 	Losses        wire.Losses
 	Resource      manifest.Resource // the resulting resource, or the predicted one in a dry run
 	// RollbackProspect is set for a deletion. See wire.ChangedResource.RollbackProspect.
@@ -113,7 +112,7 @@ func (c *Client) Delete(ctx context.Context, name wire.ResourceName, dryRun bool
 		return Applied{}, err
 	}
 	if len(answer.Items) == 0 || answer.Items[0].Outcome != wire.Deleted {
-		return Applied{}, &Error{Status: http.StatusNotFound, Detail: "there is no " + name.String()}
+		return Applied{}, &wire.Error{Status: http.StatusNotFound, Detail: "there is no " + name.String()}
 	}
 	warnings := slices.Concat(answer.Items[0].Warnings, answer.Warnings, answer.Unexamined)
 	notes := slices.Concat(answer.Items[0].Notes, answer.Notes)

@@ -16,7 +16,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/internal/timetext"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
@@ -26,7 +25,7 @@ type Restriction struct {
 	// Name is the name of the policy. By default it is derived from the holder, the targets and the names of the limited arguments.
 	Name string
 	// Holder is zero for everyone.
-	Holder permissions.Holder
+	Holder wire.Holder
 	// After and Guarded each list whole servers, and tools as SERVER/TOOL. Without After, the rule always applies.
 	After, Guarded []string
 	Within         time.Duration
@@ -66,13 +65,16 @@ func (c *Client) DraftRestriction(ctx context.Context, r Restriction) (_ *Draft,
 	switch {
 	case draft.Stored == nil:
 	case r.Name != "":
-		return nil, "", &Error{Status: http.StatusConflict, Detail: "policy " + name + " exists already: edit it, or choose another name"}
+		return nil, "", &wire.Error{Status: http.StatusConflict, Detail: "policy " + name + " exists already: edit it, or choose another name"}
 	case !differsOnlyInScopeAndTerms(*spec, rule):
-		return nil, "", &Error{Status: http.StatusConflict, Detail: "policy " + name + " has this restriction, with an end date, limits " +
+		return nil, "", &wire.Error{Status: http.StatusConflict, Detail: "policy " + name + " has this restriction, with an end date, limits " +
 			"or rules that were added since and would be lost: edit that policy instead"}
 	case r.Shadow && !spec.Shadow && len(r.Unless)+len(r.UnlessClaims) > 0:
-		return nil, "", &Error{Status: http.StatusConflict, Detail: "policy " + name + " enforces a limit on these arguments or claims, which " +
-			"--shadow would lift: give --name to try another limit beside it"}
+		return nil, "", &wire.Error{
+			Status: http.StatusConflict,
+			Detail: "policy " + name + " enforces a limit on these arguments or claims, which " +
+				"--shadow would lift: give --name to try another limit beside it",
+		}
 	default:
 		replaced = fmt.Sprintf(" This replaces the terms of policy %s (%s).", name, describeTerms(*spec))
 		rule.Unless = withOtherBounds(rule.Unless, limitsOf(spec.Deny[0]))
@@ -233,8 +235,8 @@ func describeEffect(spec manifest.PolicySpec) string {
 }
 
 // ruleFor returns a rule with only its callers. A person or a group must be known, because a rule for a mistyped name restricts nobody.
-func (c *Client) ruleFor(ctx context.Context, h permissions.Holder) (manifest.Rule, error) {
-	if h == (permissions.Holder{}) {
+func (c *Client) ruleFor(ctx context.Context, h wire.Holder) (manifest.Rule, error) {
+	if h == (wire.Holder{}) {
 		return manifest.Rule{Everyone: true}, nil
 	}
 	switch kind, name := h.Principal(); kind {
@@ -251,7 +253,7 @@ func (c *Client) ruleFor(ctx context.Context, h permissions.Holder) (manifest.Ru
 		group, err := c.Group(ctx, name)
 		return manifest.Rule{Groups: []string{group.ID}}, err
 	}
-	return manifest.Rule{}, &Error{
+	return manifest.Rule{}, &wire.Error{
 		Status: http.StatusUnprocessableEntity, Detail: "name one group, person, agent, role or identity provider, or none for everyone",
 	}
 }

@@ -14,7 +14,7 @@ func (c *Client) ToolReport(ctx context.Context, tool string, p Page) (wire.Tool
 	query := queryOf(map[string]string{"tool": tool, "limit": strconv.Itoa(p.Limit), "after": p.After})
 	report, err := get[wire.ToolReport](ctx, c, wire.PathToolReport, query)
 	if IsNotFound(err) {
-		err = &Error{
+		err = &wire.Error{
 			Status: http.StatusNotFound,
 			Detail: "the tool's access, use and failures are not shown, because the node runs 0.6.0 or older: ask an upgraded voter",
 		}

@@ -5,12 +5,11 @@ import (
 	"net/url"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/api/references"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // Warnings returns the warnings about the stored resources. An empty kind or name matches all.
-func (c *Client) Warnings(ctx context.Context, k manifest.Kind, name string) ([]references.Warning, error) {
+func (c *Client) Warnings(ctx context.Context, k manifest.Kind, name string) ([]wire.Warning, error) {
 	answer, err := get[wire.Warnings](ctx, c, wire.PathWarnings, url.Values{"kind": {string(k)}, "name": {name}})
 	return answer.Items, err
 }

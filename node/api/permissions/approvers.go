@@ -21,7 +21,7 @@ func standsForGroup(r *raftfsm.Role) bool {
 // roleOf returns a role whose only member is a group, and adds it to the plan if it is new. Teams cannot protect their roles.
 func (in Inspector) roleOf(group Party, p *Plan) string {
 	isProtected := in.Team == nil
-	p.preview.caveat(group.Doubt)
+	addCaveat(&p.preview, group.Doubt)
 	for r := range in.View.Roles() {
 		if standsForGroup(r) && r.Groups[0] == group.Group && r.Protected == isProtected && in.mayEdit(manifest.KindRole, r.Name) {
 			return r.Name
@@ -31,8 +31,8 @@ func (in Inspector) roleOf(group Party, p *Plan) string {
 	role := manifest.RoleOf(&raftfsm.Role{Name: name, Groups: []string{group.Group}, Protected: isProtected})
 	p.PutRoles = append(p.PutRoles, manifest.Declared(role).(*manifest.Role))
 	if idp, _, _ := strings.Cut(group.Group, "#"); isProtected {
-		p.preview.remark("The approvers get the protected role " + name + ". So that no operator can act as one of them, only the admin " +
-			"roles security and owner can then issue tokens for users of " + idp + ".")
+		addRemark(&p.preview, "The approvers get the protected role "+name+". So that no operator can act as one of them, only the admin "+
+			"roles security and owner can then issue tokens for users of "+idp+".")
 	}
 	return name
 }

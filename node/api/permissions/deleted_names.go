@@ -6,6 +6,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/policytext"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -38,7 +39,7 @@ func (in Inspector) isVacant(n Name) bool {
 }
 
 // HasDeletedHolder reports whether a permit at the withdrawal's upstream names its holder, whose agent or identity provider is gone.
-func (in Inspector) HasDeletedHolder(w Withdrawal) bool {
+func (in Inspector) HasDeletedHolder(w wire.Withdrawal) bool {
 	isHeld := func(c policy.WrittenClause) bool {
 		return c.Effect == policytext.EffectPermit && c.Holder == w.Holder.String()
 	}

@@ -7,36 +7,14 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/api/policytext"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// Unverified is the verdict on access that a user gets back if their provider confirms the groups of their last sign-in.
-const Unverified = "unverified"
-
-// Entitlement is the items of one upstream that a caller may use on the same terms and for the same time.
-type Entitlement struct {
-	Upstream   string    `json:"upstream"`
-	Verdict    string    `json:"verdict" enum:"allowed,conditional,approval,unverified,unknown"`
-	From       time.Time `json:"from,omitzero" doc:"Set if these terms begin only when some rule ends."`
-	End        time.Time `json:"end,omitzero" doc:"The first moment at which these terms no longer hold."`
-	Tools      []string  `json:"tools,omitempty" nullable:"false"`
-	Known      int       `json:"known" doc:"How many tools the upstream is known to have."`
-	Others     []string  `json:"others,omitempty" nullable:"false" doc:"Prompts, resources and unlisted tools."`
-	Conditions []string  `json:"conditions,omitempty" nullable:"false"`
-	Policies   []string  `json:"policies,omitempty" nullable:"false" doc:"The policies that permit the items."`
-}
-
-// Entitled is an agent or user with all their entitlements.
-type Entitled struct {
-	Grantee
-	Entitlements []Entitlement `json:"entitlements" nullable:"false"`
-	Caveats      []string      `json:"caveats,omitempty" nullable:"false" doc:"Why the caller may have more or less access."`
-}
-
 // Review is one page of who may use which tools until when.
 type Review struct {
-	Callers []Entitled
+	Callers []wire.Entitled
 	Next    string
 	Notes   []string
 }
@@ -53,7 +31,7 @@ func (in Inspector) Review(ctx context.Context, after string) (Review, error) {
 	if providers := slices.Collect(in.View.IdentityProviders()); len(providers) > 0 {
 		review.Notes = append(review.Notes, "People are listed once they have signed in or are in the directory. Rules may permit others too.")
 	}
-	r := reviewer{in.forManyCallers(), map[audienceAt][]Entitlement{}}
+	r := reviewer{in.forManyCallers(), map[audienceAt][]wire.Entitlement{}}
 	callers, tools := 0, 0
 	for g := range in.grantees(true, true) {
 		if g.String() <= after || g.Agent == raftfsm.AgentInteractive { // the built-in agent has only its users' access
@@ -80,7 +58,7 @@ func (in Inspector) Review(ctx context.Context, after string) (Review, error) {
 // reviewer examines each audience of an upstream once, because most people have the same access as many others.
 type reviewer struct {
 	Inspector
-	examined map[audienceAt][]Entitlement
+	examined map[audienceAt][]wire.Entitlement
 }
 
 type audienceAt struct {
@@ -88,12 +66,12 @@ type audienceAt struct {
 	lastKnown          string // the audience with the groups of the last sign-in, if those are unverified now
 }
 
-func (r reviewer) examine(g Grantee) (caller Entitled, isListed bool) {
+func (r reviewer) examine(g wire.Grantee) (caller wire.Entitled, isListed bool) {
 	s := r.subject(g)
 	if s.isBarred {
 		return caller, false
 	}
-	caller = Entitled{Grantee: g, Entitlements: []Entitlement{}, Caveats: r.caveatsOn(s)}
+	caller = wire.Entitled{Grantee: g, Entitlements: []wire.Entitlement{}, Caveats: r.caveatsOn(s)}
 	lastKnown := r.withLastKnownGroups(s)
 	for u := range r.upstreamsOf(s, lastKnown) {
 		key := audienceAt{upstream: u.Name, audience: s.audience(u.Name)}
@@ -126,7 +104,7 @@ func (in Inspector) withLastKnownGroups(s *subject) *subject {
 }
 
 // entitlementsAt groups the items that have the same terms. lastKnown may be nil.
-func (in Inspector) entitlementsAt(u *raftfsm.Upstream, s, lastKnown *subject) (list []Entitlement) {
+func (in Inspector) entitlementsAt(u *raftfsm.Upstream, s, lastKnown *subject) (list []wire.Entitlement) {
 	terms := in.forecast(s, u)
 	if lastKnown != nil {
 		terms.addUnverified(in.forecast(lastKnown, u))
@@ -141,9 +119,12 @@ func (in Inspector) entitlementsAt(u *raftfsm.Upstream, s, lastKnown *subject) (
 			if i < 0 {
 				i = len(list)
 				distinct = append(distinct, t)
-				list = append(list, Entitlement{Upstream: u.Name, Verdict: t.verdict, From: t.from, End: t.end, Known: known, Conditions: t.conditions})
+				list = append(list, wire.Entitlement{
+					Upstream: u.Name, Verdict: t.verdict, From: t.from, End: t.end, Known: known,
+					Conditions: t.conditions,
+				})
 			}
-			list[i].addPolicies(t.clauses)
+			addPolicies(&list[i], t.clauses)
 			if item.tool != "" {
 				entriesOf[item.tool] = append(entriesOf[item.tool], i)
 			} else {
@@ -159,7 +140,7 @@ func (in Inspector) entitlementsAt(u *raftfsm.Upstream, s, lastKnown *subject) (
 	return list
 }
 
-func (e *Entitlement) addPolicies(clauses []policytext.Clause) {
+func addPolicies(e *wire.Entitlement, clauses []policytext.Clause) {
 	for _, c := range clauses {
 		if c.Effect == policytext.EffectPermit && !slices.Contains(e.Policies, c.Policy) {
 			e.Policies = append(e.Policies, c.Policy)

@@ -10,22 +10,23 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/policytext"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // exception returns the policy that denies the target of a withdrawal to its holder, and whether that is stored already. It is a
 // policy of its own, so that applying the permit's files again does not remove it.
-func (in Inspector) exception(w Withdrawal, who Party) (_ *manifest.Policy, isStored bool) {
+func (in Inspector) exception(w wire.Withdrawal, who Party) (_ *manifest.Policy, isStored bool) {
 	name := in.newName(manifest.KindPolicy, "forbid-"+w.Agent+w.User+"-"+w.Target(), policy.Forbid(w.Agent, w.User, w.Upstream, w.Tool))
 	if !w.IsSingle() {
-		name = in.newName(manifest.KindPolicy, "forbid-"+who.Slug+"-"+w.Target(), w.forbid())
+		name = in.newName(manifest.KindPolicy, "forbid-"+who.Slug+"-"+w.Target(), forbidOf(w))
 	}
-	plain, cedar := documentOf(&raftfsm.Policy{Name: name}), documentOf(&raftfsm.Policy{Name: name, Cedar: w.forbid()})
-	callers := w.rule()
+	plain, cedar := documentOf(&raftfsm.Policy{Name: name}), documentOf(&raftfsm.Policy{Name: name, Cedar: forbidOf(w)})
+	callers := ruleOf(w.Holder)
 	callers.Users = append(callers.Users, who.VouchedIDs...)
-	plain.Spec.Deny = w.target().rules(callers)
-	isLiteralStar := toolname.IsPattern(w.Tool) && w.Method != MethodOnly
+	plain.Spec.Deny = targetOf(w).rules(callers)
+	isLiteralStar := toolname.IsPattern(w.Tool) && w.Method != wire.MethodOnly
 	if !in.View.Has(raftfsm.FeatureDenyRules) || isLiteralStar || len(plain.Validate()) > 0 {
 		plain = cedar
 	}
@@ -37,10 +38,10 @@ func (in Inspector) exception(w Withdrawal, who Party) (_ *manifest.Policy, isSt
 	return plain, false
 }
 
-// forbid returns the exception in Cedar, which all releases can read.
-func (w Withdrawal) forbid() string {
-	if !w.IsSingle() || (toolname.IsPattern(w.Tool) && w.Method == MethodOnly) {
-		document := manifest.Policy{Spec: manifest.PolicySpec{Deny: w.target().rules(w.rule())}}
+// forbidOf returns the exception in Cedar, which all releases can read.
+func forbidOf(w wire.Withdrawal) string {
+	if !w.IsSingle() || (toolname.IsPattern(w.Tool) && w.Method == wire.MethodOnly) {
+		document := manifest.Policy{Spec: manifest.PolicySpec{Deny: targetOf(w).rules(ruleOf(w.Holder))}}
 		return policy.RulesToCedar(document.Record().Rules)
 	}
 	return policy.Forbid(w.Agent, w.User, w.Upstream, w.Tool)
@@ -51,7 +52,7 @@ func (in Inspector) writeDenial(p *Plan, document *manifest.Policy) {
 	p.write(document)
 	p.isDenial = true
 	if !in.View.Has(raftfsm.FeatureEditsByHand) {
-		p.preview.caveat("The cluster's upgrade is not finished, so `sallyport apply --prune` deletes policy " + document.Metadata.Name +
+		addCaveat(&p.preview, "The cluster's upgrade is not finished, so `sallyport apply --prune` deletes policy "+document.Metadata.Name+
 			". If a pipeline applies your policies, add this one to its files.")
 	}
 }
@@ -138,7 +139,7 @@ func (p *Plan) withoutException(stored *raftfsm.Policy, now time.Time) (left *ma
 	}
 	left.Spec.Cedar = ""
 	return left, slices.ContainsFunc(tools, func(tool string) bool {
-		w := Withdrawal{Holder: p.party.Holder, Upstream: p.target.upstream, Tool: tool, Method: MethodOnly}
-		return strings.TrimSpace(stored.Cedar) == strings.TrimSpace(w.forbid())
+		w := wire.Withdrawal{Holder: p.party.Holder, Upstream: p.target.upstream, Tool: tool, Method: wire.MethodOnly}
+		return strings.TrimSpace(stored.Cedar) == strings.TrimSpace(forbidOf(w))
 	})
 }

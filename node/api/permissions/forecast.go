@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/api/policytext"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -56,7 +57,7 @@ func (in Inspector) forecast(caller *subject, u *raftfsm.Upstream) forecast {
 	return f
 }
 
-func newTerm(item ItemAccess, from, end time.Time, obstacles []string) term {
+func newTerm(item wire.ItemAccess, from, end time.Time, obstacles []string) term {
 	t := term{verdict: item.Verdict, from: from, end: end, conditions: slices.Clone(obstacles), clauses: item.Clauses}
 	if item.Verdict == policytext.Allowed {
 		if len(obstacles) > 0 {
@@ -69,7 +70,7 @@ func newTerm(item ItemAccess, from, end time.Time, obstacles []string) term {
 	}
 	for _, c := range item.Clauses {
 		text := c.Terms()
-		if item.Verdict == Unknown { // the tools have no names, so only the scope says which are meant
+		if item.Verdict == wire.VerdictUnknown { // the tools have no names, so only the scope says which are meant
 			text = strings.TrimSpace(c.Scope + " " + text)
 		}
 		if text != "" && !slices.Contains(t.conditions, text) {
@@ -97,7 +98,7 @@ func (f forecast) addUnverified(lastKnown forecast) {
 	for item, terms := range lastKnown {
 		for _, t := range terms {
 			if !slices.ContainsFunc(f[item], t.isSame) {
-				t.verdict = Unverified
+				t.verdict = wire.VerdictUnverified
 				f[item] = append(f[item], t)
 			}
 		}

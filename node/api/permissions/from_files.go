@@ -17,7 +17,7 @@ func (in Inspector) warnOfRestoredPermits(p *Plan) {
 	if _, hasUpstream := in.View.Upstream(p.target.upstream); hasUpstream && in.Team == nil {
 		remedy += ", or add only an exception instead (--exception)"
 	}
-	p.preview.caveat("If a pipeline applies " + describePolicies(p.preview.FromFiles) + ", its next run restores the permit: " + remedy + ".")
+	addCaveat(&p.preview, "If a pipeline applies "+describePolicies(p.preview.FromFiles)+", its next run restores the permit: "+remedy+".")
 }
 
 // mayComeFromFiles reads the history too, because a policy is still in its file after an edit by hand has marked it.

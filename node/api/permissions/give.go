@@ -10,29 +10,14 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/policytext"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// Grant gives a holder access to a part of an upstream.
-type Grant struct {
-	Holder
-	HostedDomain        string   `json:"hostedDomain,omitempty" maxLength:"253" doc:"With everyoneAt: the Google Workspace domain."`
-	Upstream            string   `json:"upstream" minLength:"1" maxLength:"31"`
-	Tools               []string `json:"tools,omitempty" maxItems:"1024" nullable:"false" doc:"Names and patterns, without the upstream."`
-	PromptsAndResources bool     `json:"promptsAndResources,omitempty" doc:"Also give all prompts and resources."`
-	Until               string   `json:"until,omitempty" maxLength:"64" doc:"The last day in UTC, or a time with its zone."`
-	ApproverGroup       string   `json:"approverGroup,omitempty" maxLength:"320" doc:"A group of which a member must approve each tool call."`
-	ReadOnly            bool     `json:"readOnly,omitempty" doc:"Of these tools, give only those now marked read-only, by their names."`
-	LiftException       bool     `json:"liftException,omitempty" doc:"Remove the exceptions for exactly this, and add no permit."`
-
-	Claims manifest.Claims `json:"claims,omitempty" maxProperties:"16" doc:"Give the access only to workloads with all of these claims."`
-	Own    manifest.Claims `json:"own,omitempty" maxProperties:"32" doc:"The claim that each of these arguments must equal. Gives only tools."`
-}
-
 // Give plans a grant to a party. approvers is zero unless the grant has an ApproverGroup. The access gets a policy of its own, so that a
 // policy which is kept in files never changes.
-func (in Inspector) Give(g Grant, who, approvers Party) (Plan, error) {
+func (in Inspector) Give(g wire.Grant, who, approvers Party) (Plan, error) {
 	if g.HostedDomain != "" {
 		who.Description += " in the domain " + g.HostedDomain
 	}
@@ -59,12 +44,12 @@ func (in Inspector) Give(g Grant, who, approvers Party) (Plan, error) {
 	}
 
 	if in.Team == nil && in.isUnprovenDirectoryID(who.User) {
-		p.preview.caveat("The id " + who.User + " comes from SCIM, and nobody has signed in with an id from that directory yet. If the " +
+		addCaveat(&p.preview, "The id "+who.User+" comes from SCIM, and nobody has signed in with an id from that directory yet. If the "+
 			"person signs in with another id, this permit does not hold: give the access again then.")
 	}
-	rule := who.rule()
+	rule := ruleOf(who.Holder)
 	rule.HostedDomain, rule.Until = g.HostedDomain, g.Until
-	g.addClaimsTo(&rule)
+	addClaims(g, &rule)
 	document := in.policyFor(p, rule)
 	if len(document.Spec.Allow) > 0 {
 		p.inheritTerms(&rule, document.Spec.Allow[0], in.Now)
@@ -73,7 +58,7 @@ func (in Inspector) Give(g Grant, who, approvers Party) (Plan, error) {
 	if rule.Until != "" {
 		terms = "until " + rule.Until
 	}
-	terms += g.describeClaims()
+	terms += describeClaims(g)
 	if approvers.Group != "" {
 		rule.Approval = &manifest.Approval{By: in.roleOf(approvers, &p)}
 		terms += ". Each tool call needs approval by another person in " + approvers.Description
@@ -88,7 +73,7 @@ func (in Inspector) Give(g Grant, who, approvers Party) (Plan, error) {
 	return p, err
 }
 
-func (g Grant) addClaimsTo(rule *manifest.Rule) {
+func addClaims(g wire.Grant, rule *manifest.Rule) {
 	if len(g.Claims) > 0 {
 		rule.Claims = g.Claims
 	}
@@ -101,7 +86,7 @@ func (g Grant) addClaimsTo(rule *manifest.Rule) {
 }
 
 // describeClaims returns the sentences about claims, each after a full stop.
-func (g Grant) describeClaims() (text string) {
+func describeClaims(g wire.Grant) (text string) {
 	if len(g.Claims) > 0 {
 		text = ". The caller must be a workload with " + strings.Join(g.Claims.List(), " and ")
 	}
@@ -131,9 +116,9 @@ func (in Inspector) isUnprovenDirectoryID(id string) bool {
 
 // inheritTerms makes sure that a new end date does not end an approval, and that a new approval does not remove an end date.
 func (p *Plan) inheritTerms(rule *manifest.Rule, earlier manifest.Rule, now time.Time) {
-	p.preview.remark("This access was given before, so only its terms can change.")
+	addRemark(&p.preview, "This access was given before, so only its terms can change.")
 	if earlier.HostedDomain != "" && rule.HostedDomain != "" && earlier.HostedDomain != rule.HostedDomain {
-		p.preview.caveat("The domain " + earlier.HostedDomain + " loses this access. For several domains, write a policy with a rule for each.")
+		addCaveat(&p.preview, "The domain "+earlier.HostedDomain+" loses this access. For several domains, write a policy with a rule for each.")
 	}
 	rule.Approval = earlier.Approval
 	switch {
@@ -141,11 +126,11 @@ func (p *Plan) inheritTerms(rule *manifest.Rule, earlier manifest.Rule, now time
 	case p.grant.ApproverGroup != "":
 		rule.Until = earlier.Until
 	default:
-		p.preview.caveat("This access was to end with " + earlier.Until + ", and now has no end.")
+		addCaveat(&p.preview, "This access was to end with "+earlier.Until+", and now has no end.")
 	}
 }
 
-func (in Inspector) checkGrant(g Grant, who Party) error {
+func (in Inspector) checkGrant(g wire.Grant, who Party) error {
 	switch provider, isEveryone := in.View.IdentityProvider(who.EveryoneAt); {
 	case len(g.Tools) == 0 && (!g.PromptsAndResources || g.ApproverGroup != ""), slices.Contains(g.Tools, ""):
 		return refusef("choose at least one tool, or * for all")
@@ -205,7 +190,7 @@ func (in Inspector) policyFor(p Plan, rule manifest.Rule) *manifest.Policy {
 	kind, id := p.party.Principal()
 	words := p.target.upstream + "-" + p.party.Slug
 	content := fmt.Sprintf("%q", [][]string{{p.target.upstream, kind, id}, p.target.tools, p.target.others})
-	content += p.grant.describeClaims()
+	content += describeClaims(*p.grant)
 	name := in.newName(manifest.KindPolicy, words, content)
 	if isUnsafe(name) {
 		name = in.newName(manifest.KindPolicy, "approval-"+words, content)

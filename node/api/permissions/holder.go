@@ -6,43 +6,13 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// Holder is a caller as rules name it. Exactly one field is set.
-type Holder struct {
-	Grantee
-	Group      string `json:"group,omitempty" maxLength:"320" doc:"IDP#NAME, or a name that only one identity provider has."`
-	Role       string `json:"role,omitempty" maxLength:"63"`
-	EveryoneAt string `json:"everyoneAt,omitempty" maxLength:"63" doc:"An identity provider, for all its users."`
-}
-
-// Principal returns the kind of the holder, in the words of policy.Clause.Holder, and its name. Both are empty unless exactly one field
-// is set.
-func (h Holder) Principal() (kind, name string) {
-	for k, n := range map[string]string{"agent": h.Agent, "user": h.User, "group": h.Group, "role": h.Role, "provider": h.EveryoneAt} {
-		if n != "" && name != "" {
-			return "", ""
-		}
-		if n != "" {
-			kind, name = k, n
-		}
-	}
-	return kind, name
-}
-
-// String returns the holder as policy.Clause.Holder has it.
-func (h Holder) String() string {
-	kind, name := h.Principal()
-	return kind + " " + name
-}
-
-// IsSingle reports whether the holder is one agent or one user.
-func (h Holder) IsSingle() bool { return h.Grantee != Grantee{} }
-
-// rule returns a rule that has only this caller, and no items yet.
-func (h Holder) rule() (r manifest.Rule) {
+// ruleOf returns a rule that has only this caller, and no items yet.
+func ruleOf(h wire.Holder) (r manifest.Rule) {
 	kind, name := h.Principal()
 	*callersOf(&r)[kind] = []string{name}
 	return r
@@ -55,7 +25,7 @@ func callersOf(r *manifest.Rule) map[string]*[]string {
 
 // Party is a holder that has been looked up.
 type Party struct {
-	Holder
+	wire.Holder
 	// GroupNames has each name by which rules can refer to a group.
 	GroupNames []string
 	// VouchedIDs is set if User was found by a name that the provider vouches for only under these other ids. An exception names them too,
@@ -70,13 +40,13 @@ type Party struct {
 }
 
 // isEveryone reports whether the party is that of a ToolSwitch, which has no holder.
-func (p Party) isEveryone() bool { return p.Holder == Holder{} }
+func (p Party) isEveryone() bool { return p.Holder == wire.Holder{} }
 
-// holders returns each form of the party in policy.Clause.Holder.
+// holders returns each form of the party in policytext.Clause.Holder.
 func (p Party) holders() []string {
 	all := []string{p.String()}
 	for _, name := range p.GroupNames {
-		all = append(all, Holder{Group: name}.String())
+		all = append(all, wire.Holder{Group: name}.String())
 	}
 	return all
 }

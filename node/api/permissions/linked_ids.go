@@ -86,14 +86,14 @@ func (c *comparison) describeLinks() {
 	if len(linked) == 0 {
 		return
 	}
-	c.preview.remark(describeLinkedIDs(linked))
+	addRemark(&c.preview, describeLinkedIDs(linked))
 	own, isKnown := c.before.View.User(c.party.User)
 	if !isKnown || c.grant == nil || c.grant.LiftException {
 		return
 	}
 	for _, id := range linked {
 		if other, ok := c.before.View.User(id); ok && other.LoginTime > own.LoginTime {
-			c.preview.caveat("The person seems to sign in as " + id + ", for which this permit does not hold. Check that id, and name it instead.")
+			addCaveat(&c.preview, "The person seems to sign in as "+id+", for which this permit does not hold. Check that id, and name it instead.")
 		}
 	}
 }

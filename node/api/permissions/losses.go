@@ -7,22 +7,15 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/api/policytext"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
-
-// AccessLoss is how a Plan changes one grantee's access to one upstream.
-type AccessLoss struct {
-	Grantee
-	Upstream string   `json:"upstream"`
-	Lost     []string `json:"lost,omitempty" nullable:"false" doc:"The items that are denied afterwards."`
-	Changed  []string `json:"changed,omitempty" nullable:"false" doc:"The items that stay permitted on other terms."`
-}
 
 const maxLosses = 200
 
 // Losses compares everyone's access before and after a plan, beginning with the plan's own grantee. notes say what it did not examine,
 // for example because ctx ended.
-func (in Inspector) Losses(ctx context.Context, p Plan) (losses []AccessLoss, notes []string, err error) {
+func (in Inspector) Losses(ctx context.Context, p Plan) (losses []wire.AccessLoss, notes []string, err error) {
 	after, err := in.after(p)
 	if err != nil {
 		return nil, nil, err
@@ -36,11 +29,11 @@ func (in Inspector) Losses(ctx context.Context, p Plan) (losses []AccessLoss, no
 	upstreams := slices.DeleteFunc(slices.Collect(in.View.Upstreams()), func(u *raftfsm.Upstream) bool {
 		return !slices.ContainsFunc(p.removed, func(pattern string) bool { return toolname.SelectsUpstream(pattern, u.Name) })
 	})
-	others := slices.DeleteFunc(slices.Collect(in.grantees(len(notes) > 0, len(notes) > 0)), func(g Grantee) bool { return g == own })
+	others := slices.DeleteFunc(slices.Collect(in.grantees(len(notes) > 0, len(notes) > 0)), func(g wire.Grantee) bool { return g == own })
 	if len(notes) == 0 {
 		others = in.affectedWith(p.party)
 	}
-	for _, g := range append([]Grantee{own}, others...) {
+	for _, g := range append([]wire.Grantee{own}, others...) {
 		now, then := in.subject(g), after.subject(g)
 		for _, u := range upstreams {
 			if len(losses) == maxLosses || ctx.Err() != nil {
@@ -54,8 +47,8 @@ func (in Inspector) Losses(ctx context.Context, p Plan) (losses []AccessLoss, no
 	return losses, notes, nil
 }
 
-func lossOf(before, after *UpstreamAccess) AccessLoss {
-	loss, left := AccessLoss{Grantee: before.Grantee, Upstream: before.Upstream}, map[string]ItemAccess{}
+func lossOf(before, after *wire.UpstreamAccess) wire.AccessLoss {
+	loss, left := wire.AccessLoss{Grantee: before.Grantee, Upstream: before.Upstream}, map[string]wire.ItemAccess{}
 	for _, item := range slices.Concat(after.Tools, after.Others) {
 		left[item.Name] = item
 	}

@@ -3,11 +3,11 @@ package permissions
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/node/api/policytext"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -31,66 +31,17 @@ type MatrixQuery struct {
 // Pair is an agent and an upstream.
 type Pair struct{ Agent, Upstream string }
 
-// AccessMatrix is one page of grantees by one page of upstreams. It leaves out rows and columns that have no permit, so that a large and
-// sparse matrix has no empty pages.
-type AccessMatrix struct {
-	Upstreams    []string     `json:"upstreams" nullable:"false" doc:"The columns: upstreams that a grantee of this page may use."`
-	Rows         []*AccessRow `json:"rows" nullable:"false"`
-	Next         string       `json:"next,omitempty" doc:"The value of after for the next rows."`
-	NextUpstream string       `json:"nextUpstream,omitempty" doc:"The value of afterUpstream for the next columns."`
-	Notes        []string     `json:"notes,omitempty" nullable:"false" doc:"What the answer does not cover."`
-}
-
-// AccessRow has one cell for each column, unless the matrix is sparse.
-type AccessRow struct {
-	Grantee
-	UserName      string       `json:"userName,omitempty"`
-	Group         string       `json:"group,omitempty" doc:"IDP#NAME, in a matrix of groups."`
-	GroupName     string       `json:"groupName,omitempty"`
-	Members       int          `json:"members,omitempty" doc:"Known members who are neither blocked nor unverified."`
-	GroupsUnknown string       `json:"groupsUnknown,omitempty" doc:"Why the groups of the user, or of some members, are not known."`
-	Cells         []AccessCell `json:"cells" nullable:"false"`
-}
-
-// AccessCell sums up what one grantee may use at one upstream.
-type AccessCell struct {
-	Upstream  string `json:"upstream,omitempty" doc:"Only in a sparse matrix."`
-	Verdict   string `json:"verdict" enum:"allowed,conditional,approval,denied,unknown" doc:"The strictest one among the permitted tools."`
-	Known     int    `json:"known,omitempty"`
-	Permitted int    `json:"permitted,omitempty"`
-	Calls     uint64 `json:"calls,omitempty" doc:"Allowed calls in the period."`
-	Unused    bool   `json:"unused,omitempty" doc:"The permit is older than the period, whose totals have no allowed call."`
-
-	MembersWithAccess int    `json:"membersWithAccess,omitempty" doc:"For a group: how many of its members may use anything here."`
-	LeastPermitted    *int   `json:"leastPermitted,omitempty" doc:"For a group whose members differ: the fewest tools. Permitted is the most."`
-	Note              string `json:"note,omitempty" doc:"For a group: why the verdict may not hold for every member."`
-}
-
-// ToolCount returns a text such as "3 of 5" or "1 to 3 of 5", or "" if the server's tools are not known.
-func (c AccessCell) ToolCount() string {
-	switch {
-	case c.Known == 0:
-		return ""
-	case c.LeastPermitted != nil:
-		return fmt.Sprintf("%d to %d of %d", *c.LeastPermitted, c.Permitted, c.Known)
-	}
-	return fmt.Sprintf("%d of %d", c.Permitted, c.Known)
-}
-
-// HasAccess reports whether some call may be allowed.
-func (c AccessCell) HasAccess() bool { return c.Verdict != policytext.Denied }
-
 // Matrix evaluates only as many cells as it needs to fill the page.
-func (in Inspector) Matrix(ctx context.Context, q MatrixQuery) (AccessMatrix, error) {
-	m := AccessMatrix{Upstreams: []string{}, Rows: []*AccessRow{}, Notes: in.notes()}
+func (in Inspector) Matrix(ctx context.Context, q MatrixQuery) (wire.AccessMatrix, error) {
+	m := wire.AccessMatrix{Upstreams: []string{}, Rows: []*wire.AccessRow{}, Notes: in.notes()}
 	in = in.forManyCallers()
 	finder := in.newCellFinder(q.Upstream)
-	cellAt := func(s *subject, u *raftfsm.Upstream) AccessCell {
+	cellAt := func(s *subject, u *raftfsm.Upstream) wire.AccessCell {
 		found := finder.usableBy(s, u)
 		found.cell.Unused = found.cell.HasAccess() && in.isUnused(q, s, u, found.permits)
 		return found.cell
 	}
-	isWanted := func(cell AccessCell) bool { return cell.HasAccess() && (!q.OnlyUnused || cell.Unused) }
+	isWanted := func(cell wire.AccessCell) bool { return cell.HasAccess() && (!q.OnlyUnused || cell.Unused) }
 	var subjects []*subject
 	rowsAt := map[*raftfsm.Upstream][]int{} // the rows that may have a permit
 	for g := range in.grantees(!q.OfUsers, q.OfUsers) {
@@ -101,7 +52,7 @@ func (in Inspector) Matrix(ctx context.Context, q MatrixQuery) (AccessMatrix, er
 			continue
 		}
 		s := in.subject(g)
-		row := &AccessRow{Grantee: g, UserName: identity.UserName(in.View, g.User), Cells: []AccessCell{}}
+		row := &wire.AccessRow{Grantee: g, UserName: identity.UserName(in.View, g.User), Cells: []wire.AccessCell{}}
 		candidates := finder.candidatesOf(s)
 		if s.survey.DependsOnUnknownGroups() {
 			row.GroupsUnknown = s.request.GroupsUnknown
@@ -118,8 +69,8 @@ func (in Inspector) Matrix(ctx context.Context, q MatrixQuery) (AccessMatrix, er
 		subjects = append(subjects, s)
 		m.Rows = append(m.Rows, row)
 	}
-	err := m.addColumns(ctx, q, finder, func(u *raftfsm.Upstream) map[int]AccessCell {
-		cells, hasWanted := map[int]AccessCell{}, false
+	err := addColumns(&m, ctx, q, finder, func(u *raftfsm.Upstream) map[int]wire.AccessCell {
+		cells, hasWanted := map[int]wire.AccessCell{}, false
 		for _, i := range rowsAt[u] {
 			if cell := cellAt(subjects[i], u); cell.HasAccess() {
 				cells[i] = cell
@@ -135,7 +86,7 @@ func (in Inspector) Matrix(ctx context.Context, q MatrixQuery) (AccessMatrix, er
 }
 
 // matches reports whether a grantee's id contains the search string, or a user's name, email address or login does.
-func (in Inspector) matches(g Grantee, search string) bool {
+func (in Inspector) matches(g wire.Grantee, search string) bool {
 	if contains(cmp.Or(g.Agent, g.User), search) {
 		return true
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/sallyport-gateway/sallyport/node/api/policytext"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -18,8 +19,8 @@ const (
 
 // addColumns adds a page of upstreams to the rows. cellsAt returns the cells with access by the number of their row, or none to leave
 // the upstream out.
-func (m *AccessMatrix) addColumns(
-	ctx context.Context, q MatrixQuery, finder *cellFinder, cellsAt func(*raftfsm.Upstream) map[int]AccessCell,
+func addColumns(
+	m *wire.AccessMatrix, ctx context.Context, q MatrixQuery, finder *cellFinder, cellsAt func(*raftfsm.Upstream) map[int]wire.AccessCell,
 ) error {
 	count := 0
 	finder.examinedTools = 0 // every page repeats the choice of rows, so fewer columns would not save that work
@@ -43,14 +44,14 @@ func (m *AccessMatrix) addColumns(
 			break
 		}
 		count += len(cells)
-		m.addColumn(q, u.Name, cells)
+		addColumn(m, q, u.Name, cells)
 	}
 	return ctx.Err()
 }
 
-func (m *AccessMatrix) addColumn(q MatrixQuery, upstream string, cells map[int]AccessCell) {
+func addColumn(m *wire.AccessMatrix, q MatrixQuery, upstream string, cells map[int]wire.AccessCell) {
 	m.Upstreams = append(m.Upstreams, upstream)
-	add := func(row *AccessRow, cell AccessCell) {
+	add := func(row *wire.AccessRow, cell wire.AccessCell) {
 		cell.Calls = q.Calls[Pair{row.Agent, upstream}]
 		row.Cells = append(row.Cells, cell)
 	}
@@ -102,7 +103,7 @@ func (in Inspector) newCellFinder(search string) *cellFinder {
 
 // usable is what one caller may use at one upstream.
 type usable struct {
-	cell AccessCell
+	cell wire.AccessCell
 	// items lists the usable samples and other items with their verdicts. Two callers can have as many tools, but not the same ones.
 	items string
 	// permits is set only for an agent, because only agents' permits can be unused.
@@ -121,7 +122,7 @@ func (f *cellFinder) candidatesOf(s *subject) (candidates []*raftfsm.Upstream) {
 
 func (f *cellFinder) usableBy(s *subject, u *raftfsm.Upstream) usable {
 	if s.isBarred {
-		return usable{cell: AccessCell{Verdict: policytext.Denied}}
+		return usable{cell: wire.AccessCell{Verdict: policytext.Denied}}
 	}
 	audience, isShared := s.survey.Audience(u.Name)
 	if !isShared {
@@ -157,14 +158,14 @@ func (f *cellFinder) examine(s *subject, u *raftfsm.Upstream) *usable {
 	}
 	found := &usable{cell: cellOf(access), items: usableItemsOf(access)}
 	if s.Agent != "" {
-		found.permits = access.permits()
+		found.permits = permitsIn(access)
 	}
 	return found
 }
 
-func usableItemsOf(a *UpstreamAccess) string {
+func usableItemsOf(a *wire.UpstreamAccess) string {
 	var text []byte
-	for _, items := range [][]ItemAccess{a.Tools, a.Others} {
+	for _, items := range [][]wire.ItemAccess{a.Tools, a.Others} {
 		for _, item := range items {
 			if item.Verdict != policytext.Denied {
 				text = binary.AppendUvarint(text, uint64(len(item.Name))) // a name may contain any separator
@@ -176,15 +177,15 @@ func usableItemsOf(a *UpstreamAccess) string {
 	return string(text)
 }
 
-func cellOf(a *UpstreamAccess) AccessCell {
+func cellOf(a *wire.UpstreamAccess) wire.AccessCell {
 	items := a.Tools
 	if a.Permitted == 0 {
 		items = a.Others
 	}
-	for _, verdict := range []string{Unknown, policytext.AfterApproval, policytext.Conditional, policytext.Allowed} {
-		if slices.ContainsFunc(items, func(item ItemAccess) bool { return item.Verdict == verdict }) {
-			return AccessCell{Verdict: verdict, Known: a.Known, Permitted: a.Permitted}
+	for _, verdict := range []string{wire.VerdictUnknown, policytext.AfterApproval, policytext.Conditional, policytext.Allowed} {
+		if slices.ContainsFunc(items, func(item wire.ItemAccess) bool { return item.Verdict == verdict }) {
+			return wire.AccessCell{Verdict: verdict, Known: a.Known, Permitted: a.Permitted}
 		}
 	}
-	return AccessCell{Verdict: policytext.Denied}
+	return wire.AccessCell{Verdict: policytext.Denied}
 }

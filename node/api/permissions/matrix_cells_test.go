@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/api/policytext"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -55,8 +56,8 @@ func inspectCompany(t *testing.T, seed uint64, size int) (Inspector, []MatrixGro
 var wholeMatrix = MatrixQuery{Rows: Page{Limit: 1000}, Columns: Page{Limit: 1000}}
 
 // cellsWithAccess returns the cells of a full or sparse matrix by "ROW UPSTREAM".
-func cellsWithAccess(m AccessMatrix) map[string]AccessCell {
-	cells := map[string]AccessCell{}
+func cellsWithAccess(m wire.AccessMatrix) map[string]wire.AccessCell {
+	cells := map[string]wire.AccessCell{}
 	for _, row := range m.Rows {
 		for i, cell := range row.Cells {
 			upstream := cell.Upstream
@@ -77,7 +78,7 @@ func TestMatrixAgreesWithExaminingEveryCallerAtEveryUpstream(t *testing.T) {
 		in, _ := inspectCompany(t, seed, 8)
 		for _, q := range []MatrixQuery{{}, {IsSparse: true}, {OfUsers: true}, {OfUsers: true, IsSparse: true}} {
 			q.Rows, q.Columns = wholeMatrix.Rows, wholeMatrix.Columns
-			want := map[string]AccessCell{}
+			want := map[string]wire.AccessCell{}
 			for g := range in.grantees(!q.OfUsers, q.OfUsers) {
 				var usable list
 				for u := range in.View.Upstreams() {
@@ -99,12 +100,12 @@ func TestMatrixAgreesWithExaminingEveryCallerAtEveryUpstream(t *testing.T) {
 }
 
 // examineEveryMember computes a group's cell without sharing any work. Its note is left out.
-func examineEveryMember(in Inspector, g MatrixGroup, u *raftfsm.Upstream) AccessCell {
+func examineEveryMember(in Inspector, g MatrixGroup, u *raftfsm.Upstream) wire.AccessCell {
 	examine := func(s *subject) usable { return in.newCellFinder("").usableBy(s, u) }
-	newcomer := examine(in.standIn(Party{Holder: Holder{Group: g.ID}, GroupNames: g.Names}, ""))
+	newcomer := examine(in.standIn(Party{Holder: wire.Holder{Group: g.ID}, GroupNames: g.Names}, ""))
 	cell, least := newcomer.cell, newcomer.cell.Permitted
 	for _, id := range g.Members {
-		member := examine(in.subject(Grantee{User: id}))
+		member := examine(in.subject(wire.Grantee{User: id}))
 		if member.cell.HasAccess() {
 			cell.MembersWithAccess++
 		}
@@ -150,14 +151,14 @@ func TestSparseMatrixContinuesOnTheNextPageAfterTheMostCellsOrTools(t *testing.T
 	}{
 		{1, 1, "[a b c] "}, {cellsPerSparsePage / 2, 1, "[a b] b"}, {1, toolsPerSparsePage, "[a] a"},
 	} {
-		m := AccessMatrix{Rows: make([]*AccessRow, c.rows)}
-		column := map[int]AccessCell{}
+		m := wire.AccessMatrix{Rows: make([]*wire.AccessRow, c.rows)}
+		column := map[int]wire.AccessCell{}
 		for i := range m.Rows {
-			m.Rows[i], column[i] = &AccessRow{}, AccessCell{Verdict: policytext.Allowed}
+			m.Rows[i], column[i] = &wire.AccessRow{}, wire.AccessCell{Verdict: policytext.Allowed}
 		}
 		finder := &cellFinder{upstreams: []*raftfsm.Upstream{{Name: "a"}, {Name: "b"}, {Name: "c"}}}
 		q := MatrixQuery{IsSparse: true, Columns: Page{Limit: 1}}
-		err := m.addColumns(t.Context(), q, finder, func(*raftfsm.Upstream) map[int]AccessCell {
+		err := addColumns(&m, t.Context(), q, finder, func(*raftfsm.Upstream) map[int]wire.AccessCell {
 			finder.examinedTools += c.toolsEach
 			return column
 		})
@@ -212,7 +213,7 @@ func TestReviewAgreesWithExaminingEveryToolOfEveryCaller(t *testing.T) {
 			t.Fatalf("seed %d: got no caller (err %v)", seed, err)
 		}
 		for _, got := range review.Callers {
-			plain := reviewer{in, map[audienceAt][]Entitlement{}}
+			plain := reviewer{in, map[audienceAt][]wire.Entitlement{}}
 			if want, _ := plain.examine(got.Grantee); !reflect.DeepEqual(got, want) {
 				t.Fatalf("seed %d: got %+v, want %+v", seed, got, want)
 			}
@@ -246,7 +247,7 @@ func TestFindingUnusedPermitsExaminesNoToolAgain(t *testing.T) {
 		q.Since = math.MaxInt64
 		return testing.AllocsPerRun(1, func() {
 			m, _ := in.Matrix(t.Context(), q)
-			if got := slices.ContainsFunc(m.Rows[0].Cells, func(c AccessCell) bool { return c.Unused }); got != isComplete {
+			if got := slices.ContainsFunc(m.Rows[0].Cells, func(c wire.AccessCell) bool { return c.Unused }); got != isComplete {
 				t.Fatalf("got an unused permit: %t, want %t", got, isComplete)
 			}
 		})
@@ -264,7 +265,7 @@ func TestCostOfNamingACallersUpstreamsDoesNotDependOnTheirTools(t *testing.T) {
 		}
 		in := inspect(t, append(upstream("big", tools...), rules("p", raftfsm.PolicyRule{Agents: list{"A"}, Tools: list{"big/get*"}}))...)
 		return testing.AllocsPerRun(5, func() {
-			if got := in.NewReachFinder().Upstreams(Grantee{Agent: "A"}); !slices.Equal(got, list{"big"}) {
+			if got := in.NewReachFinder().Upstreams(wire.Grantee{Agent: "A"}); !slices.Equal(got, list{"big"}) {
 				t.Fatalf("the agent may use %q, want big", got)
 			}
 		})
@@ -301,7 +302,7 @@ func TestCostOfAnAudienceDoesNotDependOnTheUsersStatements(t *testing.T) {
 		}
 		provider := raftfsm.IdentityProvider{Name: "i", Issuer: "https://i.example", ClientID: "c", GroupsClaim: "groups"}
 		in := inspect(t, &raftfsm.PutIdentityProvider{Provider: provider}, &raftfsm.PutUser{User: user}, rules("p", rule))
-		s := in.subject(Grantee{User: user.ID})
+		s := in.subject(wire.Grantee{User: user.ID})
 		return testing.AllocsPerRun(5, func() {
 			s.survey.Audience("crm")
 			s.survey.Audience("hr")
@@ -330,7 +331,7 @@ func TestMatrixExaminesOneMemberOfGroupsThatHaveTheSameRules(t *testing.T) {
 	finder := in.forManyCallers().newCellFinder("")
 	crm, _ := in.View.Upstream("crm")
 	for i := range count {
-		g := Grantee{User: fmt.Sprint("i#p", i)}
+		g := wire.Grantee{User: fmt.Sprint("i#p", i)}
 		got, want := finder.usableBy(finder.subject(g), crm).cell, cellOf(in.access(in.subject(g), crm, withGuards))
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: got %+v, want %+v", g, got, want)
@@ -364,8 +365,8 @@ func TestMatrixTellsApartMembersOfGroupsWhoseRulesLookAlike(t *testing.T) {
 		in := inspect(t, append(commands, policies...)...)
 		finder := in.forManyCallers().newCellFinder("")
 		crm, _ := in.View.Upstream("crm")
-		a := finder.usableBy(finder.subject(Grantee{User: "i#a"}), crm).cell
-		b := finder.usableBy(finder.subject(Grantee{User: "i#b"}), crm).cell
+		a := finder.usableBy(finder.subject(wire.Grantee{User: "i#a"}), crm).cell
+		b := finder.usableBy(finder.subject(wire.Grantee{User: "i#b"}), crm).cell
 		if !a.HasAccess() || b.HasAccess() {
 			t.Errorf("%s: got %+v and %+v, want access only for the first", name, a, b)
 		}

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/sallyport-gateway/sallyport/node/api/policytext"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -26,8 +27,8 @@ type MatrixGroup struct {
 // The rules that name a group do not say what its members may do: one member has an exception, and another is in a second group. So each
 // cell examines every known member, and a stand-in for a new member who is in no other group. It has a definite verdict only if they all
 // agree on every item.
-func (in Inspector) GroupMatrix(ctx context.Context, q MatrixQuery, groups []MatrixGroup) (AccessMatrix, error) {
-	m := AccessMatrix{Upstreams: []string{}, Rows: []*AccessRow{}, Notes: in.notes()}
+func (in Inspector) GroupMatrix(ctx context.Context, q MatrixQuery, groups []MatrixGroup) (wire.AccessMatrix, error) {
+	m := wire.AccessMatrix{Upstreams: []string{}, Rows: []*wire.AccessRow{}, Notes: in.notes()}
 	if q.OnlyUnused { // only agents' permits are compared with their calls
 		return m, nil
 	}
@@ -55,7 +56,7 @@ func (in Inspector) GroupMatrix(ctx context.Context, q MatrixQuery, groups []Mat
 		survey.addRow(row)
 		m.Rows = append(m.Rows, row.AccessRow)
 	}
-	err := m.addColumns(ctx, q, survey.cellFinder, survey.cellsAt)
+	err := addColumns(&m, ctx, q, survey.cellFinder, survey.cellsAt)
 	for _, name := range m.Upstreams {
 		m.Notes = append(m.Notes, in.obstaclesAt(survey.byName[name], true)...)
 	}
@@ -82,7 +83,7 @@ type groupMember struct {
 }
 
 type groupRow struct {
-	*AccessRow
+	*wire.AccessRow
 	key      string
 	newcomer *groupMember
 	members  []*groupMember
@@ -97,12 +98,12 @@ func (s *groupSurvey) newMember(who *subject) *groupMember {
 }
 
 func (s *groupSurvey) newRow(g MatrixGroup) groupRow {
-	row := groupRow{AccessRow: &AccessRow{Group: g.ID, GroupName: g.Name, Cells: []AccessCell{}}, key: g.Key}
-	row.newcomer = s.newMember(s.standIn(Party{Holder: Holder{Group: g.ID}, GroupNames: g.Names}, ""))
+	row := groupRow{AccessRow: &wire.AccessRow{Group: g.ID, GroupName: g.Name, Cells: []wire.AccessCell{}}, key: g.Key}
+	row.newcomer = s.newMember(s.standIn(Party{Holder: wire.Holder{Group: g.ID}, GroupNames: g.Names}, ""))
 	unverified := 0
 	for _, id := range g.Members {
 		if s.users[id] == nil {
-			s.users[id] = s.newMember(s.subject(Grantee{User: id}))
+			s.users[id] = s.newMember(s.subject(wire.Grantee{User: id}))
 		}
 		switch user := s.users[id]; {
 		case user.isBarred:
@@ -174,7 +175,7 @@ func (t *memberTally) add(u usable) {
 	t.isMixed = t.isMixed || u.items != t.items
 }
 
-func (s *groupSurvey) cellsAt(u *raftfsm.Upstream) map[int]AccessCell {
+func (s *groupSurvey) cellsAt(u *raftfsm.Upstream) map[int]wire.AccessCell {
 	rows := slices.Clone(s.newcomersAt[u]) // those that may have a cell
 	for _, user := range s.membersAt[u] {
 		if found := s.usableBy(user.subject, u); found.cell.HasAccess() {
@@ -186,7 +187,7 @@ func (s *groupSurvey) cellsAt(u *raftfsm.Upstream) map[int]AccessCell {
 			}
 		}
 	}
-	cells := map[int]AccessCell{}
+	cells := map[int]wire.AccessCell{}
 	slices.Sort(rows)
 	for _, i := range slices.Compact(rows) {
 		row := s.rows[i]
@@ -198,7 +199,7 @@ func (s *groupSurvey) cellsAt(u *raftfsm.Upstream) map[int]AccessCell {
 	return cells
 }
 
-func (row groupRow) cellAt(u *raftfsm.Upstream, ofNewcomer usable, members memberTally) AccessCell {
+func (row groupRow) cellAt(u *raftfsm.Upstream, ofNewcomer usable, members memberTally) wire.AccessCell {
 	if members.count < len(row.members) { // the others may use nothing
 		members.least = 0
 		members.isMixed = members.count > 0
@@ -225,7 +226,7 @@ func (row groupRow) cellAt(u *raftfsm.Upstream, ofNewcomer usable, members membe
 		cell.Verdict = policytext.Conditional
 		cell.Note = "A new member may get other access, because further rules apply to the present ones."
 	case row.isUndecided(u):
-		cell.Verdict = Unknown
+		cell.Verdict = wire.VerdictUnknown
 		cell.Note = "No member is known, and a policy reads more about a person than their groups."
 	}
 	return cell

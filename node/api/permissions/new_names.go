@@ -9,6 +9,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/policytext"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 )
 
@@ -35,7 +36,7 @@ func (in Inspector) DescribeExistingAccess(names []Name) map[Name]string {
 			}
 			phrases = sortedSet(phrases)
 		case manifest.KindAgent:
-			phrases = in.describeServersOf(Grantee{Agent: n.Name})
+			phrases = in.describeServersOf(wire.Grantee{Agent: n.Name})
 		default:
 			lead = "existing rules already give its members access to "
 			for _, c := range allPermits() {
@@ -46,7 +47,7 @@ func (in Inspector) DescribeExistingAccess(names []Name) map[Name]string {
 			phrases = sortedSet(phrases)
 		}
 		if len(phrases) > 0 {
-			texts[n] = lead + someOf(phrases, len(phrases))
+			texts[n] = lead + wire.SomeOf(phrases, len(phrases))
 		}
 	}
 	return texts
@@ -68,7 +69,7 @@ func describeServers(c policytext.Clause) string {
 }
 
 // describeServersOf returns phrases such as "desk (policy support, for role bots)".
-func (in Inspector) describeServersOf(g Grantee) (phrases []string) {
+func (in Inspector) describeServersOf(g wire.Grantee) (phrases []string) {
 	s := in.subject(g)
 	for u := range in.upstreamsOf(s) {
 		if !s.survey.MayConcern(u.Name) {
@@ -81,7 +82,7 @@ func (in Inspector) describeServersOf(g Grantee) (phrases []string) {
 		if len(phrases) == maxDescribedServers {
 			return append(phrases, "more, which `sallyport describe "+g.String()+"` lists")
 		}
-		phrases = append(phrases, fmt.Sprintf("%s (%s, for %s)", u.Name, describePolicies(policies), someOf(holders, len(holders))))
+		phrases = append(phrases, fmt.Sprintf("%s (%s, for %s)", u.Name, describePolicies(policies), wire.SomeOf(holders, len(holders))))
 	}
 	return phrases
 }

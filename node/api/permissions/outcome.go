@@ -7,60 +7,17 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/api/policytext"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// AccessOutcome is what some callers may use at one upstream directly after a change. The items are tools, and the classes "prompts",
-// "resources" and "any other tool".
-type AccessOutcome struct {
-	Crowd
-	Allowed       []string `json:"allowed,omitempty" nullable:"false"`
-	Conditional   []string `json:"conditional,omitempty" nullable:"false" doc:"The decision depends on the call."`
-	AfterApproval []string `json:"afterApproval,omitempty" nullable:"false"`
-	Lost          []string `json:"lost,omitempty" nullable:"false" doc:"Usable before, and denied afterwards."`
-	IsChanged     bool     `json:"isChanged"`
-	Description   string   `json:"description" doc:"The lists in words."`
-}
-
-// Crowd is any number of callers.
-type Crowd struct {
-	Count   int            `json:"count"`
-	Callers []NamedGrantee `json:"callers" nullable:"false" doc:"The first 200."`
-}
-
-// NamedGrantee is an agent, or a user with their name.
-type NamedGrantee struct {
-	Grantee
-	Name string `json:"name,omitempty"`
-}
-
-// Label returns the name by which administrators know the caller.
-func (g NamedGrantee) Label() string { return cmp.Or(g.Name, g.User, "the agent "+g.Agent) }
-
-func (c *Crowd) add(who NamedGrantee) {
+func addToCrowd(c *wire.Crowd, who wire.NamedGrantee) {
 	const most = 200
 	c.Count++
 	if len(c.Callers) < most {
 		c.Callers = append(c.Callers, who)
 	}
-}
-
-// Who names the first callers, and counts the others.
-func (c Crowd) Who() string {
-	uses := map[string]int{}
-	for _, g := range c.Callers {
-		uses[g.Label()]++
-	}
-	var names []string
-	for _, g := range c.Callers {
-		name := g.Label()
-		if uses[name] > 1 { // namesakes, or one person's ids
-			name += " (" + g.User + ")"
-		}
-		names = append(names, name)
-	}
-	return someOf(names, c.Count)
 }
 
 // item is one thing at an upstream whose access is compared.
@@ -166,10 +123,11 @@ func policiesWith(o policy.Outlook, effect string) (names []string) {
 	return names
 }
 
-func newOutcome(items []item, before, after []policy.Outlook) *AccessOutcome {
-	o := &AccessOutcome{}
+func newOutcome(items []item, before, after []policy.Outlook) *wire.AccessOutcome {
+	o := &wire.AccessOutcome{}
 	lists := map[string]*[]string{
-		policytext.Allowed: &o.Allowed, policytext.Conditional: &o.Conditional, policytext.AfterApproval: &o.AfterApproval, policytext.Denied: &o.Lost,
+		policytext.Allowed: &o.Allowed, policytext.Conditional: &o.Conditional, policytext.AfterApproval: &o.AfterApproval,
+		policytext.Denied: &o.Lost,
 	}
 	var denied []string
 	for i, it := range items {
@@ -182,6 +140,6 @@ func newOutcome(items []item, before, after []policy.Outlook) *AccessOutcome {
 		}
 		o.IsChanged = o.IsChanged || isChanged
 	}
-	o.Description = o.describe(len(items), denied)
+	o.Description = describeOutcome(o, len(items), denied)
 	return o
 }

@@ -2,82 +2,32 @@ package permissions
 
 import (
 	"context"
-	"fmt"
 	"iter"
 	"slices"
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/api/policytext"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
-
-// Override says that a wider permit defeats the limits on arguments or claims, or the end date, of an allow rule for one of its callers.
-type Override struct {
-	Policy string `json:"policy"`
-	Rule   int    `json:"rule" doc:"The position in spec.allow, from 0."`
-	Field  string `json:"field" enum:"arguments,claims,until"`
-	Holder string `json:"holder" doc:"The caller as the rule names it, such as group corp#sales."`
-
-	IsPartial bool              `json:"isPartial,omitempty" doc:"The wider permit was found only for some members of the holder."`
-	Tool      string            `json:"tool" doc:"The first such tool, as UPSTREAM/NAME."`
-	Wider     policytext.Clause `json:"wider"`
-}
-
-// The values of Override.Field.
-const (
-	fieldArguments = "arguments"
-	fieldClaims    = "claims"
-	fieldUntil     = "until"
-)
-
-// IsOfLimits reports whether a limit on arguments or claims is defeated, and not an end date.
-func (o Override) IsOfLimits() bool { return o.Field != fieldUntil }
-
-// Describe returns a sentence without its full stop, such as "the limit does not hold for group corp#staff at desk/list, because ...".
-func (o Override) Describe() string {
-	term, who := "the limit on "+o.Field, o.Holder
-	if !o.IsOfLimits() {
-		term = "the end date"
-	}
-	if o.IsPartial {
-		who = "some members of " + who
-	}
-	wider := strings.TrimSpace(o.Wider.Holder + " " + o.Wider.Terms())
-	return fmt.Sprintf("%s does not hold for %s at %s, because policy %s has a wider permit (for %s)",
-		term, who, o.Tool, o.Wider.Policy, wider)
-}
-
-// Note returns the field, the description and the remedy.
-func (o Override) Note() string {
-	remedy := "remove that permit"
-	switch o.Field {
-	case fieldArguments:
-		remedy += ", or write the limit as unless in a deny rule"
-	case fieldClaims:
-		remedy += ", or write the limit as unlessClaims in a deny rule"
-	}
-	return manifest.Problem{Pointer: fmt.Sprint("/spec/allow/", o.Rule, "/", o.Field), Message: o.Describe() + ": " + remedy}.Error()
-}
 
 // OverrideFinder finds the overrides of any number of rules. It is not safe for concurrent use.
 type OverrideFinder struct {
 	in        Inspector
 	withUsers bool
 	onlyAt    string // the one upstream to examine, or "" for all
-	standIns  map[Holder]*subject
+	standIns  map[wire.Holder]*subject
 	known     []*subject // the agents and users, whose surveys are made when they are needed
 }
 
 // NewOverrideFinder returns a finder that reads the groups of users only if withUsers is set.
 func (in Inspector) NewOverrideFinder(withUsers bool) *OverrideFinder {
-	return &OverrideFinder{in: in, withUsers: withUsers, standIns: map[Holder]*subject{}}
+	return &OverrideFinder{in: in, withUsers: withUsers, standIns: map[wire.Holder]*subject{}}
 }
 
 // InPolicy returns at most one override for each caller of each rule of a stored policy.
-func (f *OverrideFinder) InPolicy(ctx context.Context, p *raftfsm.Policy) (found []Override) {
+func (f *OverrideFinder) InPolicy(ctx context.Context, p *raftfsm.Policy) (found []wire.Override) {
 	for n, rule := range p.Rules {
 		for _, holder := range holdersOf(rule) {
 			if ctx.Err() != nil {
@@ -92,7 +42,7 @@ func (f *OverrideFinder) InPolicy(ctx context.Context, p *raftfsm.Policy) (found
 }
 
 // InRule examines one caller of the rule at position n of a stored policy.
-func (f *OverrideFinder) InRule(p *raftfsm.Policy, n int, holder Holder) (o Override, ok bool) {
+func (f *OverrideFinder) InRule(p *raftfsm.Policy, n int, holder wire.Holder) (o wire.Override, ok bool) {
 	rule := p.Rules[n]
 	end, _ := rule.End()
 	hasTerms := len(rule.Arguments)+len(rule.Claims) > 0 || !end.IsZero()
@@ -110,21 +60,21 @@ func HasLimits(p *raftfsm.Policy) bool {
 	return slices.ContainsFunc(p.Rules, func(r raftfsm.PolicyRule) bool { return len(r.Arguments)+len(r.Claims) > 0 })
 }
 
-func holdersOf(r raftfsm.PolicyRule) (all []Holder) {
+func holdersOf(r raftfsm.PolicyRule) (all []wire.Holder) {
 	for _, name := range r.Agents {
-		all = append(all, Holder{Grantee: Grantee{Agent: name}})
+		all = append(all, wire.Holder{Grantee: wire.Grantee{Agent: name}})
 	}
 	for _, id := range r.Users {
-		all = append(all, Holder{Grantee: Grantee{User: id}})
+		all = append(all, wire.Holder{Grantee: wire.Grantee{User: id}})
 	}
 	for _, id := range r.Groups {
-		all = append(all, Holder{Group: id})
+		all = append(all, wire.Holder{Group: id})
 	}
 	for _, name := range r.Roles {
-		all = append(all, Holder{Role: name})
+		all = append(all, wire.Holder{Role: name})
 	}
 	for _, name := range r.EveryoneAt {
-		all = append(all, Holder{EveryoneAt: name})
+		all = append(all, wire.Holder{EveryoneAt: name})
 	}
 	return all
 }
@@ -169,13 +119,13 @@ func (in Inspector) upstreamsNamed(pattern string) (names []string) {
 }
 
 // find prefers a wider permit that holds for all members of the holder.
-func (f *OverrideFinder) find(rule raftfsm.PolicyRule, holder Holder) (o Override, ok bool) {
+func (f *OverrideFinder) find(rule raftfsm.PolicyRule, holder wire.Holder) (o wire.Override, ok bool) {
 	tools := f.toolsOf(rule)
-	o = Override{Field: fieldUntil, Holder: holder.String()}
+	o = wire.Override{Field: wire.OverridesUntil, Holder: holder.String()}
 	if len(rule.Arguments) > 0 {
-		o.Field = fieldArguments
+		o.Field = wire.OverridesArguments
 	} else if len(rule.Claims) > 0 {
-		o.Field = fieldClaims
+		o.Field = wire.OverridesClaims
 	}
 	terms := policy.NewTerms(rule)
 	overrides := func(s *subject, at toolsAt) bool {
@@ -201,14 +151,14 @@ func (f *OverrideFinder) find(rule raftfsm.PolicyRule, holder Holder) (o Overrid
 	return o, false
 }
 
-func (f *OverrideFinder) standIn(h Holder) *subject {
+func (f *OverrideFinder) standIn(h wire.Holder) *subject {
 	if f.standIns[h] == nil {
 		f.standIns[h] = f.in.standInWith(partyOf(h), "", f.withUsers)
 	}
 	return f.standIns[h]
 }
 
-func partyOf(h Holder) Party {
+func partyOf(h wire.Holder) Party {
 	if h.Group == "" {
 		return Party{Holder: h}
 	}
@@ -216,7 +166,7 @@ func partyOf(h Holder) Party {
 }
 
 // membersOf yields the groups of a role, and one known member of the holder for each audience at an upstream.
-func (f *OverrideFinder) membersOf(h Holder, upstream string) iter.Seq[*subject] {
+func (f *OverrideFinder) membersOf(h wire.Holder, upstream string) iter.Seq[*subject] {
 	return func(yield func(*subject) bool) {
 		if h.IsSingle() {
 			return

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -25,7 +26,7 @@ func (in Inspector) servesPeople(p Party) bool {
 		return false
 	}
 	isMember := func(a *raftfsm.Agent) bool {
-		return in.includes(p, &subject{Grantee: Grantee{Agent: a.Name}, request: policy.NewRequest(a, in.Now)})
+		return in.includes(p, &subject{Grantee: wire.Grantee{Agent: a.Name}, request: policy.NewRequest(a, in.Now)})
 	}
 	for provider := range in.View.IdentityProviders() {
 		if slices.ContainsFunc(in.View.OwnAgentsOf(raftfsm.UserID(provider.Name, "")), isMember) {
@@ -36,13 +37,13 @@ func (in Inspector) servesPeople(p Party) bool {
 }
 
 // affectedWith returns the other callers whose access a rule for one agent or user can change.
-func (in Inspector) affectedWith(p Party) (others []Grantee) {
+func (in Inspector) affectedWith(p Party) (others []wire.Grantee) {
 	switch {
 	case in.Team != nil:
 	case p.User != "":
 		for _, u := range in.restrictedWith(append(in.linkedIDs(p.User), p.User)...) {
 			if u.ID != p.User {
-				others = append(others, Grantee{User: u.ID})
+				others = append(others, wire.Grantee{User: u.ID})
 			}
 		}
 	case in.servesPeople(p):
@@ -85,7 +86,7 @@ func describeAgents(names []string) string {
 	if len(listed) == 1 {
 		phrases = append(phrases, "the agent "+listed[0])
 	} else if len(listed) > 1 {
-		phrases = append(phrases, "the agents "+someOf(listed, len(listed)))
+		phrases = append(phrases, "the agents "+wire.SomeOf(listed, len(listed)))
 	}
 	return strings.Join(phrases, " and ")
 }

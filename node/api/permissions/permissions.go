@@ -13,74 +13,17 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/policytext"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/node/policy/redaction"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// Unknown is the verdict on tools that a policy permits but that the gateway has never seen listed.
-const Unknown = "unknown"
-
 const callTool = "tools/call"
 
-// Grantee is an agent or a user.
-type Grantee struct {
-	Agent string `json:"agent,omitempty" maxLength:"63"`
-	User  string `json:"user,omitempty" maxLength:"320"`
-}
-
-// String returns "agent NAME" or "user ID". Agents sort before users.
-func (g Grantee) String() string {
-	if g.User != "" {
-		return "user " + g.User
-	}
-	return "agent " + g.Agent
-}
-
-// AccessReport is one page of the upstreams that a grantee may use, or of the grantees that may use an upstream.
-type AccessReport struct {
-	Items   []*UpstreamAccess   `json:"items" nullable:"false"`
-	Next    string              `json:"next,omitempty" doc:"The value of after for the next page."`
-	Permits []policytext.Clause `json:"permits,omitempty" nullable:"false" doc:"For an upstream: its permits, even if they match nobody yet."`
-	Notes   []string            `json:"notes,omitempty" nullable:"false" doc:"What the answer does not cover."`
-}
-
-// UpstreamAccess is what one grantee may use at one upstream.
-type UpstreamAccess struct {
-	Grantee
-	UserName  string `json:"userName,omitempty" doc:"Only in the answer about an upstream."`
-	Upstream  string `json:"upstream"`
-	Known     int    `json:"known" doc:"How many tools the upstream is known to have."`
-	Permitted int    `json:"permitted" doc:"How many of them the grantee may call."`
-	// Tools also has the tools that a permit covers but that are refused nevertheless.
-	Tools  []ItemAccess `json:"tools,omitempty" nullable:"false"`
-	Others []ItemAccess `json:"others,omitempty" nullable:"false" doc:"Prompts, resources and unlisted tools, whose names are not known."`
-	Notes  []string     `json:"notes,omitempty" nullable:"false"`
-}
-
-// ItemAccess is the access to one tool, or to a class of items.
-type ItemAccess struct {
-	Name        string              `json:"name"`
-	Description string              `json:"description,omitempty"`
-	Verdict     string              `json:"verdict" enum:"allowed,conditional,approval,denied,unknown"`
-	Clauses     []policytext.Clause `json:"clauses,omitempty" nullable:"false" doc:"The policy statements that can decide a call."`
-	Guards      []ItemGuard         `json:"guards,omitempty" nullable:"false"`
-	Note        string              `json:"note,omitempty"`
-}
-
-// ItemGuard is a redaction or a check that applies to an item.
-type ItemGuard struct {
-	Kind   manifest.Kind `json:"kind" enum:"Redaction,Check"`
-	Name   string        `json:"name"`
-	Effect string        `json:"effect"`
-}
-
-// IsUsable reports whether any call to the upstream may be allowed.
-func (a *UpstreamAccess) IsUsable() bool { return a.Permitted+len(a.Others) > 0 }
-
-// permits lists the permits of all items, one for each statement.
-func (a *UpstreamAccess) permits() (permits []policytext.Clause) {
+// permitsIn lists the permits of all items, one for each statement.
+func permitsIn(a *wire.UpstreamAccess) (permits []policytext.Clause) {
 	for _, item := range slices.Concat(a.Tools, a.Others) {
 		for _, c := range item.Clauses {
 			if c.Effect == policytext.EffectPermit && !slices.ContainsFunc(permits, c.IsSameStatement) {
@@ -89,18 +32,6 @@ func (a *UpstreamAccess) permits() (permits []policytext.Clause) {
 		}
 	}
 	return permits
-}
-
-// Policies names the policies that permit something, without duplicates.
-func (a *UpstreamAccess) Policies() (names []string) {
-	for _, item := range slices.Concat(a.Tools, a.Others) {
-		for _, c := range item.Clauses {
-			if c.Effect == policytext.EffectPermit && item.Verdict != policytext.Denied && !slices.Contains(names, c.Policy) {
-				names = append(names, c.Policy)
-			}
-		}
-	}
-	return names
 }
 
 // Inspector answers from one version of the configuration.
@@ -132,19 +63,19 @@ type Page struct {
 
 // subject is a grantee with the attributes that policies see.
 type subject struct {
-	Grantee
+	wire.Grantee
 	request  policy.Request
 	survey   *policy.Survey
 	isBarred bool
 }
 
-func (in Inspector) subject(g Grantee) *subject {
+func (in Inspector) subject(g wire.Grantee) *subject {
 	s := in.unsurveyedSubject(g)
 	s.survey = in.survey(s.request)
 	return s
 }
 
-func (in Inspector) unsurveyedSubject(g Grantee) *subject {
+func (in Inspector) unsurveyedSubject(g wire.Grantee) *subject {
 	agent := in.View.AgentOrEmpty(cmp.Or(g.Agent, raftfsm.AgentInteractive))
 	s := &subject{Grantee: g, request: policy.NewRequest(agent, in.Now)}
 	s.request.User = g.User
@@ -156,18 +87,18 @@ func (in Inspector) unsurveyedSubject(g Grantee) *subject {
 }
 
 // grantees lists the agents and then the users, each in the order of their names.
-func (in Inspector) grantees(agents, users bool) iter.Seq[Grantee] {
-	return func(yield func(Grantee) bool) {
+func (in Inspector) grantees(agents, users bool) iter.Seq[wire.Grantee] {
+	return func(yield func(wire.Grantee) bool) {
 		for a := range in.View.Agents() {
 			if !agents {
 				break
 			}
-			if !yield(Grantee{Agent: a.Name}) {
+			if !yield(wire.Grantee{Agent: a.Name}) {
 				return
 			}
 		}
 		for u := range in.View.Users() {
-			if !users || !yield(Grantee{User: u.ID}) {
+			if !users || !yield(wire.Grantee{User: u.ID}) {
 				return
 			}
 		}
@@ -175,9 +106,9 @@ func (in Inspector) grantees(agents, users bool) iter.Seq[Grantee] {
 }
 
 // Of returns what a grantee may use, by upstream. only, if set, is the one upstream to examine.
-func (in Inspector) Of(g Grantee, only string, p Page) AccessReport {
+func (in Inspector) Of(g wire.Grantee, only string, p Page) wire.AccessReport {
 	s := in.subject(g)
-	report := AccessReport{Items: []*UpstreamAccess{}, Notes: slices.Concat(in.notes(), in.notesOn(s))}
+	report := wire.AccessReport{Items: []*wire.UpstreamAccess{}, Notes: slices.Concat(in.notes(), in.notesOn(s))}
 	for u := range in.upstreamsOf(s) {
 		if u.Name <= p.After || (only != "" && u.Name != only) {
 			continue
@@ -194,17 +125,17 @@ func (in Inspector) Of(g Grantee, only string, p Page) AccessReport {
 }
 
 // At returns who may use an upstream. Users are examined only if withUsers is set.
-func (in Inspector) At(ctx context.Context, u *raftfsm.Upstream, withUsers bool, p Page) (AccessReport, error) {
-	report, err := in.listGrantees(ctx, u, withUsers, p, func(s *subject) *UpstreamAccess { return in.access(s, u, withGuards) })
+func (in Inspector) At(ctx context.Context, u *raftfsm.Upstream, withUsers bool, p Page) (wire.AccessReport, error) {
+	report, err := in.listGrantees(ctx, u, withUsers, p, func(s *subject) *wire.UpstreamAccess { return in.access(s, u, withGuards) })
 	report.Permits = in.Policies.PermitsOn(u.Name, in.Now)
 	return report, err
 }
 
 // listGrantees returns a page of the grantees for whom examine finds anything usable.
 func (in Inspector) listGrantees(
-	ctx context.Context, u *raftfsm.Upstream, withUsers bool, p Page, examine func(*subject) *UpstreamAccess,
-) (AccessReport, error) {
-	report := AccessReport{Items: []*UpstreamAccess{}, Notes: slices.Concat(in.notes(), in.notesAt(u))}
+	ctx context.Context, u *raftfsm.Upstream, withUsers bool, p Page, examine func(*subject) *wire.UpstreamAccess,
+) (wire.AccessReport, error) {
+	report := wire.AccessReport{Items: []*wire.UpstreamAccess{}, Notes: slices.Concat(in.notes(), in.notesAt(u))}
 	undecided := 0
 	in = in.forManyCallers()
 	for g := range in.grantees(true, withUsers) {
@@ -278,12 +209,12 @@ const (
 )
 
 // access works out what s may use at u.
-func (in Inspector) access(s *subject, u *raftfsm.Upstream, wanted detail) *UpstreamAccess {
+func (in Inspector) access(s *subject, u *raftfsm.Upstream, wanted detail) *wire.UpstreamAccess {
 	return in.accessTo(in.View.Tools(u.Name), s, u, wanted)
 }
 
 // sampledAccess is access with only the samples in Tools. The counts are those of all tools.
-func (in Inspector) sampledAccess(s *subject, u *raftfsm.Upstream, wanted detail) *UpstreamAccess {
+func (in Inspector) sampledAccess(s *subject, u *raftfsm.Upstream, wanted detail) *wire.UpstreamAccess {
 	samples := in.samplesAt(u)
 	a := in.accessTo(slices.Values(samples.tools), s, u, wanted)
 	if a.Known > 0 {
@@ -299,8 +230,8 @@ func (in Inspector) sampledAccess(s *subject, u *raftfsm.Upstream, wanted detail
 }
 
 // accessTo is access as if the upstream had only the given tools.
-func (in Inspector) accessTo(tools iter.Seq[*raftfsm.Tool], s *subject, u *raftfsm.Upstream, wanted detail) *UpstreamAccess {
-	a := &UpstreamAccess{Grantee: s.Grantee, Upstream: u.Name}
+func (in Inspector) accessTo(tools iter.Seq[*raftfsm.Tool], s *subject, u *raftfsm.Upstream, wanted detail) *wire.UpstreamAccess {
+	a := &wire.UpstreamAccess{Grantee: s.Grantee, Upstream: u.Name}
 	if s.isBarred || !s.survey.MayConcern(u.Name) {
 		return a
 	}
@@ -327,7 +258,10 @@ func (in Inspector) accessTo(tools iter.Seq[*raftfsm.Tool], s *subject, u *raftf
 		a.Tools = append(a.Tools, item)
 	}
 	if len(unmatched) > 0 && all.Verdict != policytext.Denied {
-		item := ItemAccess{Name: "unlisted tools", Verdict: Unknown, Clauses: unmatched, Note: "No listed tool matches these permits."}
+		item := wire.ItemAccess{
+			Name: "unlisted tools", Verdict: wire.VerdictUnknown, Clauses: unmatched,
+			Note: "No listed tool matches these permits.",
+		}
 		if a.Known == 0 {
 			item.Clauses, item.Note = all.Clauses, "The server's tools have never been listed."
 		}
@@ -336,7 +270,7 @@ func (in Inspector) accessTo(tools iter.Seq[*raftfsm.Tool], s *subject, u *raftf
 	a.Others = append(a.Others, promptsAndResources(s, u.Name)...)
 	if wanted == withGuards {
 		for i, item := range a.Others {
-			a.Others[i].Guards = in.guards(s, u.Name, "", item.Verdict == Unknown)
+			a.Others[i].Guards = in.guards(s, u.Name, "", item.Verdict == wire.VerdictUnknown)
 		}
 		a.Notes = in.notesAt(u)
 	}
@@ -361,20 +295,20 @@ func (in Inspector) toolOutlooks(survey *policy.Survey, upstream string) func(to
 	}
 }
 
-func promptsAndResources(s *subject, upstream string) (items []ItemAccess) {
+func promptsAndResources(s *subject, upstream string) (items []wire.ItemAccess) {
 	prompts, resources := s.survey.Outlook("prompts/get", upstream, ""), s.survey.Outlook("resources/read", upstream, "")
-	items = []ItemAccess{
+	items = []wire.ItemAccess{
 		{Name: "prompts", Verdict: prompts.Verdict, Clauses: prompts.Clauses},
 		{Name: "resources", Verdict: resources.Verdict, Clauses: resources.Clauses},
 	}
 	if reflect.DeepEqual(prompts, resources) {
 		items, items[0].Name = items[:1], "prompts and resources"
 	}
-	return slices.DeleteFunc(items, func(item ItemAccess) bool { return item.Verdict == policytext.Denied })
+	return slices.DeleteFunc(items, func(item wire.ItemAccess) bool { return item.Verdict == policytext.Denied })
 }
 
 // guards lists the redactions and checks of a tool, of any tool, or of prompts and resources.
-func (in Inspector) guards(s *subject, upstream, tool string, anyTool bool) (found []ItemGuard) {
+func (in Inspector) guards(s *subject, upstream, tool string, anyTool bool) (found []wire.ItemGuard) {
 	call := redaction.Call{
 		Agent: s.request.Agent, User: s.User, Facts: s.request.Facts, Upstream: upstream, Tool: tool, AnyTool: anyTool,
 	}
@@ -394,12 +328,12 @@ func (in Inspector) guards(s *subject, upstream, tool string, anyTool bool) (fou
 	}
 	for r := range in.View.Redactions() {
 		if gap, ok := applies(r.Agents, r.Groups, r.Upstreams, r.Tools); ok {
-			found = append(found, ItemGuard{manifest.KindRedaction, r.Name, describeRedaction(r) + gap})
+			found = append(found, wire.ItemGuard{Kind: manifest.KindRedaction, Name: r.Name, Effect: describeRedaction(r) + gap})
 		}
 	}
 	for c := range in.View.Checks() {
 		if gap, ok := applies(c.Agents, c.Groups, c.Upstreams, c.Tools); ok {
-			found = append(found, ItemGuard{manifest.KindCheck, c.Name, describeCheck(c) + gap})
+			found = append(found, wire.ItemGuard{Kind: manifest.KindCheck, Name: c.Name, Effect: describeCheck(c) + gap})
 		}
 	}
 	return found

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -49,7 +50,7 @@ func inspect(t testing.TB, commands ...raftfsm.Command) Inspector {
 	return Inspector{View: view, Policies: version, Now: time.Unix(1e9, 0)}
 }
 
-func summary(r AccessReport) string {
+func summary(r wire.AccessReport) string {
 	var parts []string
 	for _, a := range r.Items {
 		for _, item := range slices.Concat(a.Tools, a.Others) {
@@ -93,7 +94,7 @@ func TestAgentAccessReportListsToolsWithVerdictsRedactionsAndChecks(t *testing.T
 			&raftfsm.PutTools{Upstream: "crm", Tools: []raftfsm.Tool{{Name: "get", Digest: []byte("other")}}},
 		}, "A crm/get denied"},
 	} {
-		if got := summary(inspect(t, c.commands...).Of(Grantee{Agent: "A"}, "", Page{})); got != c.want {
+		if got := summary(inspect(t, c.commands...).Of(wire.Grantee{Agent: "A"}, "", Page{})); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
@@ -163,22 +164,22 @@ func TestAccessWithdrawalChoosesTheNarrowestChangeAndListsAffectedCallers(t *tes
 		{[]raftfsm.Command{shared}, "crm/get", "", "edit, 0 deleted: A crm[get]"},
 		{[]raftfsm.Command{shared}, "crm/", "", "edit, 0 deleted: A crm[get put]"},
 		{[]raftfsm.Command{shared, byRole}, "crm/get", "", "edit, 1 deleted: A crm[get] B crm[get]"},
-		{[]raftfsm.Command{byRole}, "crm/get", MethodForbid, "forbid, 0 deleted: A crm[get]"},
+		{[]raftfsm.Command{byRole}, "crm/get", wire.MethodForbid, "forbid, 0 deleted: A crm[get]"},
 		{[]raftfsm.Command{wildcard}, "crm/get", "", "forbid, 0 deleted: A crm[get]"},
 		{[]raftfsm.Command{wildcard}, "crm/", "", "forbid, 0 deleted: A crm[get put]"},
 		{
 			[]raftfsm.Command{wildcard},
-			"crm/get", MethodEdit,
+			"crm/get", wire.MethodEdit,
 			"edit, 1 deleted: A crm[get put] A hr[pay] A new[unlisted tools] B crm[get put] B hr[pay] B new[unlisted tools]",
 		},
 		{[]raftfsm.Command{written}, "crm/get", "", "edit, 0 deleted: A crm[get]"},
 		{[]raftfsm.Command{written}, "hr/pay", "", "forbid, 0 deleted: A hr[pay]"},
 		{[]raftfsm.Command{byRole}, "crm/put", "", "no policy permits crm/put to agent A, so there is no access to remove"},
 	} {
-		in, w := inspect(t, c.policies...), Withdrawal{Holder: Holder{Grantee: Grantee{Agent: "A"}}, Method: c.method}
+		in, w := inspect(t, c.policies...), wire.Withdrawal{Holder: wire.Holder{Grantee: wire.Grantee{Agent: "A"}}, Method: c.method}
 		w.Upstream, w.Tool, _ = strings.Cut(c.target, "/")
 		plan, err := in.Plan(w)
-		var losses []AccessLoss
+		var losses []wire.AccessLoss
 		if err == nil {
 			losses, _, err = in.Losses(t.Context(), plan)
 		}
@@ -197,7 +198,7 @@ func TestAccessWithdrawalChoosesTheNarrowestChangeAndListsAffectedCallers(t *tes
 
 func TestIncompleteListOfLostAccessIsMarkedAsIncomplete(t *testing.T) {
 	in := inspect(t, rules("p", raftfsm.PolicyRule{Agents: list{"A"}, Tools: list{"crm/get"}}))
-	plan, _ := in.Plan(Withdrawal{Holder: Holder{Grantee: Grantee{Agent: "A"}}, Upstream: "crm"})
+	plan, _ := in.Plan(wire.Withdrawal{Holder: wire.Holder{Grantee: wire.Grantee{Agent: "A"}}, Upstream: "crm"})
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, notes, err := in.Losses(ctx, plan); err != nil || !strings.Contains(fmt.Sprint(notes), "incomplete") {
@@ -256,8 +257,8 @@ func BenchmarkPreview(b *testing.B) {
 	for i := range 2000 {
 		commands = append(commands, &raftfsm.PutUser{User: raftfsm.User{ID: fmt.Sprint("i#", i), IdP: "i", Subject: fmt.Sprint(i)}})
 	}
-	in, who := inspect(b, commands...), Party{Holder: Holder{Grantee: Grantee{User: "i#u"}}}
-	plan, err := in.Give(Grant{Upstream: "big", Tools: list{"tool1"}, ApproverGroup: "g"}, who, Party{Holder: Holder{Group: "i#g"}})
+	in, who := inspect(b, commands...), Party{Holder: wire.Holder{Grantee: wire.Grantee{User: "i#u"}}}
+	plan, err := in.Give(wire.Grant{Upstream: "big", Tools: list{"tool1"}, ApproverGroup: "g"}, who, Party{Holder: wire.Holder{Group: "i#g"}})
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -269,9 +270,9 @@ func BenchmarkPreview(b *testing.B) {
 }
 
 func TestCrowdAddsIDsToEqualNames(t *testing.T) {
-	var c Crowd
+	var c wire.Crowd
 	for i, name := range (list{"Ann", "Ann", "Bob"}) {
-		c.add(NamedGrantee{Grantee{User: fmt.Sprint("i#", i)}, name})
+		addToCrowd(&c, wire.NamedGrantee{Grantee: wire.Grantee{User: fmt.Sprint("i#", i)}, Name: name})
 	}
 	if got, want := c.Who(), "Ann (i#0), Ann (i#1) and Bob"; got != want {
 		t.Errorf("got %q, want %q", got, want)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -24,11 +25,11 @@ type Plan struct {
 
 	party     Party
 	target    target
-	grant     *Grant        // nil for a withdrawal
-	rule      manifest.Rule // the caller and terms that a grant writes
-	approvals []string      // the policies from which a withdrawal removes an approval
-	isDenial  bool          // the plan writes an exception, or switches a tool off
-	preview   AccessPreview // the part that is known without evaluating the policies
+	grant     *wire.Grant        // nil for a withdrawal
+	rule      manifest.Rule      // the caller and terms that a grant writes
+	approvals []string           // the policies from which a withdrawal removes an approval
+	isDenial  bool               // the plan writes an exception, or switches a tool off
+	preview   wire.AccessPreview // the part that is known without evaluating the policies
 
 	removed []string // the items that the removed permits cover, as patterns
 	holders []string // the principals of the removed permits
@@ -61,7 +62,7 @@ func (t target) String() string {
 	if slices.Contains(t.tools, "*") && t.others != nil {
 		return t.upstream
 	}
-	return DescribeItems(t.tools, t.others, t.others) + " of " + t.upstream
+	return wire.DescribeItems(t.tools, t.others, t.others) + " of " + t.upstream
 }
 
 // itemTest is a test of an entry in a rule's tools, or else in its prompts or resources.
@@ -187,24 +188,11 @@ var (
 // newName makes an unused name from words. A digest of the content keeps names apart despite sanitizing and truncation.
 func (in Inspector) newName(k manifest.Kind, words, content string) string {
 	words = strings.Trim(notInName.ReplaceAllString(words, "-"), "-")
-	words = strings.TrimRight(fmt.Sprintf("%.56s", TeamPrefix(in.Team, k, words+"-")+words), "-")
+	words = strings.TrimRight(fmt.Sprintf("%.56s", manifest.TeamPrefix(in.Team, k, words+"-")+words), "-")
 	for ; ; content += "+" {
 		name := fmt.Sprintf("%s-%.3x", words, sha256.Sum256([]byte(content)))
 		if _, version := k.Info().Find(in.View, name); version == 0 {
 			return name
 		}
 	}
-}
-
-// TeamPrefix returns the prefix that makes a new name a team's own. It is empty if none is needed, or if the team has none.
-func TeamPrefix(t *raftfsm.Team, k manifest.Kind, name string) string {
-	if t == nil || manifest.Owns(t, k, name) {
-		return ""
-	}
-	for _, pattern := range t.Owns {
-		if _, prefix, isPrefix := pattern.Split(); isPrefix && manifest.Owns(t, k, prefix+name) {
-			return prefix
-		}
-	}
-	return ""
 }

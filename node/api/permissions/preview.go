@@ -8,28 +8,18 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/node/api/policytext"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// AccessPreview says what giving or removing access does. The console and the command line only print it.
-type AccessPreview struct {
-	Summary      string           `json:"summary" doc:"What changes in the policies."`
-	Caveats      []string         `json:"caveats,omitempty" nullable:"false" doc:"Where the result is not what was asked for."`
-	Remarks      []string         `json:"remarks,omitempty" nullable:"false"`
-	Outcomes     []*AccessOutcome `json:"outcomes,omitempty" nullable:"false" doc:"The members, and others whose access changes."`
-	Exceptions   []string         `json:"exceptions,omitempty" nullable:"false" doc:"Policies that must first be lifted, with liftException."`
-	FromFiles    []string         `json:"fromFiles,omitempty" nullable:"false" doc:"Edited policies that a pipeline may restore."`
-	EndsApproval bool             `json:"endsApproval,omitempty" doc:"Calls will pass without their approval, now or after the end date."`
-}
-
-func (p *AccessPreview) caveat(sentence string) {
+func addCaveat(p *wire.AccessPreview, sentence string) {
 	if sentence != "" && !slices.Contains(p.Caveats, sentence) {
 		p.Caveats = append(p.Caveats, sentence)
 	}
 }
 
-func (p *AccessPreview) remark(sentence string) {
+func addRemark(p *wire.AccessPreview, sentence string) {
 	if !slices.Contains(p.Remarks, sentence) {
 		p.Remarks = append(p.Remarks, sentence)
 	}
@@ -38,7 +28,7 @@ func (p *AccessPreview) remark(sentence string) {
 // finding is something that a preview must say about some callers. Its sentence has %s in their place.
 type finding struct {
 	sentence string
-	crowd    Crowd
+	crowd    wire.Crowd
 }
 
 // comparison evaluates the policies before and after a plan.
@@ -48,7 +38,7 @@ type comparison struct {
 	upstream      *raftfsm.Upstream
 	items         []item
 	findings      []*finding
-	outcomes      map[string]*AccessOutcome // by their access before and after
+	outcomes      map[string]*wire.AccessOutcome // by their access before and after
 	results       map[situation]result
 
 	waitingBefore, waitingAfter waitingItems
@@ -61,12 +51,12 @@ type situation struct {
 }
 
 type result struct {
-	outcome   *AccessOutcome // nil if the callers are not concerned
+	outcome   *wire.AccessOutcome // nil if the callers are not concerned
 	sentences []string
 }
 
 // Preview compares everybody's access before and after a plan, until ctx ends. nameOf returns the name of a user.
-func (in Inspector) Preview(ctx context.Context, p Plan, nameOf func(id string) string) (*AccessPreview, error) {
+func (in Inspector) Preview(ctx context.Context, p Plan, nameOf func(id string) string) (*wire.AccessPreview, error) {
 	after, err := in.after(p)
 	if err != nil {
 		return nil, err
@@ -78,18 +68,18 @@ func (in Inspector) Preview(ctx context.Context, p Plan, nameOf func(id string) 
 	}
 	c := &comparison{
 		Plan: p, before: in.forManyCallers(), after: after.forManyCallers(), upstream: u, items: in.itemsAt(p.target),
-		outcomes: map[string]*AccessOutcome{}, results: map[situation]result{},
+		outcomes: map[string]*wire.AccessOutcome{}, results: map[situation]result{},
 	}
 	c.waitingBefore = in.findWaiting(u, c.items)
 	c.waitingAfter = after.findWaiting(u, c.items)
-	c.preview.caveat(p.party.Doubt)
+	addCaveat(&c.preview, p.party.Doubt)
 	for _, g := range c.grantees() {
 		if ctx.Err() != nil {
-			c.preview.caveat("This preview ran out of time, so it does not name everybody who is affected.")
+			addCaveat(&c.preview, "This preview ran out of time, so it does not name everybody who is affected.")
 			c.assumeApprovalEnds()
 			break
 		}
-		c.compare(NamedGrantee{Grantee: g, Name: nameOf(g.User)})
+		c.compare(wire.NamedGrantee{Grantee: g, Name: nameOf(g.User)})
 	}
 	c.describeFindings()
 	c.describeLimits()
@@ -105,9 +95,9 @@ func (c *comparison) assumeApprovalEnds() {
 
 // grantees lists those who must be examined. A rule for one caller affects few others, but anybody may bypass its approval, and a
 // tool waits for review for everybody.
-func (c *comparison) grantees() (all []Grantee) {
+func (c *comparison) grantees() (all []wire.Grantee) {
 	if c.party.Agent != "" || (c.party.User != "" && c.before.Team == nil) {
-		all = []Grantee{c.party.Grantee}
+		all = []wire.Grantee{c.party.Grantee}
 	}
 	if c.party.IsSingle() && !c.requiresApproval() && slices.Equal(c.waitingBefore, c.waitingAfter) {
 		return append(all, c.before.affectedWith(c.party)...)
@@ -122,7 +112,7 @@ func (c *comparison) grantees() (all []Grantee) {
 
 func (c *comparison) requiresApproval() bool { return c.grant != nil && c.grant.ApproverGroup != "" }
 
-func (c *comparison) compare(who NamedGrantee) {
+func (c *comparison) compare(who wire.NamedGrantee) {
 	now, then := c.before.subject(who.Grantee), c.after.subject(who.Grantee)
 	isOfRestriction := c.grant == nil || c.grant.LiftException
 	isMember := c.after.includes(c.party, then) ||
@@ -147,7 +137,7 @@ func (c *comparison) compare(who NamedGrantee) {
 		c.find(sentence, who)
 	}
 	if r.outcome != nil {
-		r.outcome.add(who)
+		addToCrowd(&r.outcome.Crowd, who)
 	}
 }
 
@@ -231,25 +221,25 @@ func (c *comparison) judge(isMember bool, before, after []policy.Outlook) (sente
 	return sortedSet(sentences)
 }
 
-func (c *comparison) find(sentence string, who NamedGrantee) {
+func (c *comparison) find(sentence string, who wire.NamedGrantee) {
 	i := slices.IndexFunc(c.findings, func(f *finding) bool { return f.sentence == sentence })
 	if i < 0 {
 		i, c.findings = len(c.findings), append(c.findings, &finding{sentence: sentence})
 	}
-	c.findings[i].crowd.add(who)
+	addToCrowd(&c.findings[i].crowd, who)
 }
 
 // describeFindings adds the findings about known callers, and those that hold for any member of the party.
 func (c *comparison) describeFindings() {
-	domain := cmp.Or(c.grant, &Grant{}).HostedDomain
+	domain := cmp.Or(c.grant, &wire.Grant{}).HostedDomain
 	now, then := c.before.standIn(c.party, domain), c.after.standIn(c.party, domain)
 	general := c.judge(true, c.outlooks(c.before, now), c.outlooks(c.after, then))
 	for _, f := range c.findings {
-		c.preview.caveat(fmt.Sprintf(f.sentence, f.crowd.Who()))
+		addCaveat(&c.preview, fmt.Sprintf(f.sentence, f.crowd.Who()))
 		general = slices.DeleteFunc(general, func(sentence string) bool { return sentence == f.sentence })
 	}
 	for _, sentence := range general {
-		c.preview.caveat(fmt.Sprintf(sentence, c.party.Description))
+		addCaveat(&c.preview, fmt.Sprintf(sentence, c.party.Description))
 	}
 }
 
@@ -257,34 +247,34 @@ func (c *comparison) describeFindings() {
 func (c *comparison) describeLimits() {
 	u, p := c.upstream, &c.preview
 	for _, note := range c.after.notes() {
-		p.caveat(note)
+		addCaveat(p, note)
 	}
 	switch {
 	case c.party.Agent != "", c.party.isEveryone():
 	case c.before.Team != nil:
 		c.describeOtherRules()
 	case c.party.User == "":
-		p.remark("The change also holds for future members, and for those who are not known as members until they sign in.")
+		addRemark(p, "The change also holds for future members, and for those who are not known as members until they sign in.")
 	}
 	if c.grant == nil {
 		return
 	}
 	if _, isStopped := c.after.View.Stopped(u.Name); isStopped {
-		p.caveat("Calls to " + u.Name + " are stopped, whatever the policies say.")
+		addCaveat(p, "Calls to "+u.Name+" are stopped, whatever the policies say.")
 	}
 	for t := range c.after.View.Tools(u.Name) {
 		if u.Pin && t.Changed() && c.target.covers(raftfsm.ToolID(u.Name, t.Name), true) {
-			p.caveat("Some of these tools are refused until their definitions are accepted, because the tools of " + u.Name + " need review.")
+			addCaveat(p, "Some of these tools are refused until their definitions are accepted, because the tools of "+u.Name+" need review.")
 		}
 	}
 	switch {
 	case c.party.Agent != "" && (u.PerUser() || u.ActAsUser):
-		p.caveat(u.Name + " serves each person with their own identity, so the agent can call it only for a user who has access too. " +
+		addCaveat(p, u.Name+" serves each person with their own identity, so the agent can call it only for a user who has access too. "+
 			"On its own, it needs a shared account.")
 	case c.party.Agent != "":
-		p.remark("When the agent acts for a person, that person needs access too.")
+		addRemark(p, "When the agent acts for a person, that person needs access too.")
 	case c.requiresApproval() && c.party.Group+c.party.Role != "":
-		p.remark("While the groups of a provider's user are unverified, these tools are denied to that user, who might need the approval.")
+		addRemark(p, "While the groups of a provider's user are unverified, these tools are denied to that user, who might need the approval.")
 	}
 }
 
@@ -303,9 +293,9 @@ func (c *comparison) describeOtherRules() {
 			names = append(names, s.Policy)
 		}
 	}
-	c.preview.remark("Teams are not shown which people are affected.")
+	addRemark(&c.preview, "Teams are not shown which people are affected.")
 	if len(names) > 0 {
 		c.assumeApprovalEnds()
-		c.preview.caveat("The rules for " + c.upstream.Name + " in " + describePolicies(names) + " stay, and may apply to the same people.")
+		addCaveat(&c.preview, "The rules for "+c.upstream.Name+" in "+describePolicies(names)+" stay, and may apply to the same people.")
 	}
 }

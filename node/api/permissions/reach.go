@@ -1,6 +1,9 @@
 package permissions
 
-import "github.com/sallyport-gateway/sallyport/raftfsm"
+import (
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
 
 // ReachFinder finds the upstreams that grantees may use. It examines each upstream once for all whom its rules treat alike.
 type ReachFinder struct {
@@ -14,7 +17,7 @@ func (in Inspector) NewReachFinder() ReachFinder {
 }
 
 // Upstreams names the upstreams on which a grantee may use anything.
-func (f ReachFinder) Upstreams(g Grantee) []string {
+func (f ReachFinder) Upstreams(g wire.Grantee) []string {
 	s, names := f.inspector.subject(g), []string{}
 	if s.isBarred {
 		return names

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -33,8 +34,8 @@ func TestReachSearchesAnUpstreamsToolsOnceForCallersWithTheSameRules(t *testing.
 	}
 	rule := raftfsm.PolicyRule{Roles: list{"r"}, Tools: list{"big/put*"}}
 	finder := inspect(t, append(upstream("big", tools...), agent("A", "r"), agent("B", "r"), rules("p", rule))...).NewReachFinder()
-	finder.Upstreams(Grantee{Agent: "A"})
-	if cost := testing.AllocsPerRun(1, func() { finder.Upstreams(Grantee{Agent: "B"}) }); cost >= float64(len(tools)) {
+	finder.Upstreams(wire.Grantee{Agent: "A"})
+	if cost := testing.AllocsPerRun(1, func() { finder.Upstreams(wire.Grantee{Agent: "B"}) }); cost >= float64(len(tools)) {
 		t.Errorf("the second agent took %v allocations, want fewer than its %d tools", cost, len(tools))
 	}
 }

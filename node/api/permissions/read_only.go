@@ -3,6 +3,7 @@ package permissions
 import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/api/policytext"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -39,12 +40,13 @@ func (in Inspector) narrowToReadOnly(p *Plan) error {
 		return refusef("no access was given, because %s marks none of these tools as read-only: choose the tools by name instead", upstream)
 	}
 	if len(unaccepted) > 0 {
-		p.preview.caveat("Tools whose definitions are not accepted are left out: " + someOf(unaccepted, len(unaccepted)) + ".")
+		addCaveat(&p.preview, "Tools whose definitions are not accepted are left out: "+wire.SomeOf(unaccepted, len(unaccepted))+".")
 	}
 	if len(patterns) > 0 {
-		p.preview.caveat("Tools whose names would also match other tools are left out: " + someOf(patterns, len(patterns)) + ".")
+		addCaveat(&p.preview, "Tools whose names would also match other tools are left out: "+wire.SomeOf(patterns, len(patterns))+".")
 	}
-	p.preview.remark("Only the server says that these tools are read-only, so check their names. Tools that it marks later are not added.")
+	addRemark(&p.preview,
+		"Only the server says that these tools are read-only, so check their names. Tools that it marks later are not added.")
 	p.target.tools = sortedSet(chosen)
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/policytext"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -17,7 +18,7 @@ import (
 var ErrNoUpstream = errors.New("the server does not exist")
 
 // Remove plans a withdrawal by MethodOnly. It edits the rules that name the party. Where that is not enough, it adds an exception.
-func (in Inspector) Remove(w Withdrawal, who Party) (Plan, error) {
+func (in Inspector) Remove(w wire.Withdrawal, who Party) (Plan, error) {
 	w.Holder, w.Tool = who.Holder, policy.FullToolName(in.View, w.Upstream, w.Tool)
 	p, err := in.withoutPermits(w, who, false)
 	if err != nil {
@@ -52,7 +53,7 @@ func (in Inspector) Remove(w Withdrawal, who Party) (Plan, error) {
 
 // needsException is asked in the state after the edits of p. An exception for a group also denies everybody whose groups are unknown, and
 // members who have other permits. So a group gets one only for tools, and only if editing its own rules cannot take them away.
-func (in Inspector) needsException(w Withdrawal, p Plan) bool {
+func (in Inspector) needsException(w wire.Withdrawal, p Plan) bool {
 	switch {
 	case p.party.IsSingle():
 		return in.mayStillUse(p) || in.mayUseUnderOtherID(p)
@@ -69,7 +70,7 @@ func (in Inspector) needsException(w Withdrawal, p Plan) bool {
 }
 
 // withException keeps the party's rules that require an approval, so that they hold again if the exception is lifted.
-func (in Inspector) withException(w Withdrawal, who Party) (Plan, error) {
+func (in Inspector) withException(w wire.Withdrawal, who Party) (Plan, error) {
 	p, err := in.withoutPermits(w, who, true)
 	if err != nil {
 		return p, err
@@ -84,7 +85,7 @@ func (in Inspector) withException(w Withdrawal, who Party) (Plan, error) {
 	}
 	in.writeDenial(&p, exception)
 	if w.EveryoneAt != "" && w.Tool != "" {
-		p.preview.caveat("Agents that call on their own are not affected. To stop them too, switch the tool off (sallyport tool off).")
+		addCaveat(&p.preview, "Agents that call on their own are not affected. To stop them too, switch the tool off (sallyport tool off).")
 	}
 	p.preview.Summary += fmt.Sprintf("Policy %s denies %s to %s, as an exception to the rules that stay.",
 		exception.Metadata.Name, p.target, who.Description)
@@ -92,7 +93,7 @@ func (in Inspector) withException(w Withdrawal, who Party) (Plan, error) {
 }
 
 // describeUnknownName says which name of a withdrawal matches no caller or tool, or returns "".
-func (in Inspector) describeUnknownName(w Withdrawal, who Party) string {
+func (in Inspector) describeUnknownName(w wire.Withdrawal, who Party) string {
 	_, isKnownUser := in.View.User(w.User)
 	isInRules := slices.ContainsFunc(in.Policies.StatementsOn(w.Upstream), func(c policy.WrittenClause) bool {
 		return slices.Contains(who.holders(), c.Holder)
@@ -130,8 +131,8 @@ func (in Inspector) describeUnknownTool(upstream, tool string) string {
 }
 
 // withoutPermits plans the edits of the policies that name the party.
-func (in Inspector) withoutPermits(w Withdrawal, who Party, keepApprovals bool) (Plan, error) {
-	p := Plan{Method: MethodOnly, party: who, target: w.target()}
+func (in Inspector) withoutPermits(w wire.Withdrawal, who Party, keepApprovals bool) (Plan, error) {
+	p := Plan{Method: wire.MethodOnly, party: who, target: targetOf(w)}
 	if w.Exception {
 		return p, nil
 	}
@@ -169,7 +170,7 @@ func (p *Plan) removeRules(stored *raftfsm.Policy, isKept func(manifest.Rule) bo
 		left, isChanged = append(left, kept...), true
 		if r.Approval != nil {
 			p.approvals = append(p.approvals, stored.Name)
-			p.preview.remark("Calls that other rules permit will no longer wait for the approval of policy " + stored.Name + ".")
+			addRemark(&p.preview, "Calls that other rules permit will no longer wait for the approval of policy "+stored.Name+".")
 		}
 	}
 	if isChanged {
@@ -209,7 +210,7 @@ func (in Inspector) mayStillUse(p Plan) bool {
 	return isUncertain && slices.ContainsFunc(in.Policies.PermitsOn(p.target.upstream, in.Now), isShared)
 }
 
-func (in Inspector) explainEmptyRemoval(w Withdrawal, p Plan) error {
+func (in Inspector) explainEmptyRemoval(w wire.Withdrawal, p Plan) error {
 	who := p.party.Description
 	permits := in.permitsOf(in.standIn(p.party, ""), p.target)
 	switch {

@@ -6,96 +6,17 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"strings"
-	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/policytext"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// AccessRules lists the enforced rules that concern one upstream. Unlike an AccessReport, its cost does not grow with the number of users.
-type AccessRules struct {
-	Items []*AccessRule `json:"items" nullable:"false" doc:"Forbids come first, and rules that have ended last."`
-	// Roles is separate because many rules can name one role.
-	Roles map[string]RoleMembers `json:"roles,omitempty" doc:"The members of the roles that the items name."`
-	// FormerGroups is separate because both items and roles name groups.
-	FormerGroups map[string]string `json:"formerGroups,omitempty" doc:"The named groups that were renamed or deleted, each with its fate."`
-
-	Notes []string `json:"notes,omitempty" nullable:"false" doc:"What limits access besides the rules."`
-}
-
-// Groups returns the groups that the rules name, directly or through a role. A group can appear more than once.
-func (a AccessRules) Groups() (ids []string) {
-	for _, r := range a.Items {
-		if kind, id := r.Principal(); kind == "group" {
-			ids = append(ids, id)
-		}
-	}
-	for _, role := range a.Roles {
-		ids = append(ids, role.Groups...)
-	}
-	return ids
-}
-
-// AccessRule is a Cedar statement, or a rule as far as it concerns one principal and one upstream.
-type AccessRule struct {
-	Policy   string `json:"policy"`
-	Effect   string `json:"effect" enum:"permit,forbid,approval"`
-	Holder   string `json:"holder" doc:"The principal, such as group corp#sales, agent A, role finance, provider corp or every user."`
-	UserName string `json:"userName,omitempty" doc:"The name of a holder who is a user. Teams do not get it."`
-	Needs    string `json:"needs,omitempty" doc:"Who must approve calls."`
-	Cedar    string `json:"cedar,omitempty" doc:"The statement, if the policy is written in Cedar."`
-
-	HostedDomain string `json:"hostedDomain,omitempty" doc:"Limits a holder that is a provider."`
-	Approver     string `json:"approver,omitempty" doc:"The role that must approve the calls of an allow rule, or user."`
-
-	After *manifest.After `json:"after,omitempty" nullable:"false" doc:"The rule applies only for a time after one of these calls."`
-
-	Claims       manifest.Claims `json:"claims,omitempty" doc:"The permit holds only for workloads with these claims."`
-	UnlessClaims manifest.Claims `json:"unlessClaims,omitempty" doc:"The forbid spares the workloads with these claims."`
-
-	Override *Override `json:"override,omitempty" nullable:"false" doc:"A wider permit defeats the rule's limits or its end."`
-
-	Digest     string                       `json:"digest,omitempty" doc:"Identifies an allow rule within its policy."`
-	Tools      []string                     `json:"tools,omitempty" nullable:"false" doc:"Names and patterns, without the upstream."`
-	Prompts    []string                     `json:"prompts,omitempty" nullable:"false"`
-	Resources  []string                     `json:"resources,omitempty" nullable:"false"`
-	Arguments  map[string]manifest.Argument `json:"arguments,omitempty"`
-	Exempt     map[string]manifest.Argument `json:"exempt,omitempty" doc:"Calls within these limits need no approval."`
-	Unless     map[string]manifest.Argument `json:"unless,omitempty" doc:"The forbid spares the calls within these limits."`
-	ByWildcard bool                         `json:"byWildcard,omitempty" doc:"A pattern covers this upstream together with others."`
-	End        time.Time                    `json:"end,omitzero"`
-	HasEnded   bool                         `json:"hasEnded,omitempty"`
-	IsSwitch   bool                         `json:"isSwitch,omitempty" doc:"The rule was written by switching its tool off."`
-}
-
-// RoleMembers summarizes who has a role.
-type RoleMembers struct {
-	Groups []string `json:"groups,omitempty" nullable:"false"`
-	Agents []string `json:"agents,omitempty" nullable:"false"`
-	Users  int      `json:"users" doc:"How many users the role names directly."`
-}
-
-// Principal splits the holder into agent, role, group, user or provider, and its name. Both are empty for one such as "every user".
-func (r *AccessRule) Principal() (kind, name string) {
-	if strings.HasPrefix(r.Holder, "every") {
-		return "", ""
-	}
-	kind, name, _ = strings.Cut(r.Holder, " ")
-	return kind, name
-}
-
-// DescribeAfter returns a phrase such as "within 1h after using hr/*". The rule must have After.
-func (r *AccessRule) DescribeAfter() string { return policytext.DescribeAfter(r.After.Record()) }
-
-// IsPermit reports whether the rule gives access, rather than restricting it.
-func (r *AccessRule) IsPermit() bool { return r.Effect == policytext.EffectPermit }
-
-// rank puts first the rules that override others, and then those that concern the most callers.
-func (r *AccessRule) rank() int {
+// rankOf puts first the rules that override others, and then those that concern the most callers.
+func rankOf(r *wire.AccessRule) int {
 	kinds := []string{"", "provider", "group", "role", "user", "agent"}
 	switch {
 	case r.HasEnded:
@@ -108,13 +29,13 @@ func (r *AccessRule) rank() int {
 }
 
 // RulesAt returns the rules that permit or forbid something on an upstream. withUsers is as for NewOverrideFinder.
-func (in Inspector) RulesAt(u *raftfsm.Upstream, withUsers bool) AccessRules {
+func (in Inspector) RulesAt(u *raftfsm.Upstream, withUsers bool) wire.AccessRules {
 	overrides := in.NewOverrideFinder(withUsers)
 	overrides.onlyAt = u.Name
-	list := AccessRules{Items: []*AccessRule{}, Notes: slices.Concat(in.notes(), in.notesAt(u))}
+	list := wire.AccessRules{Items: []*wire.AccessRule{}, Notes: slices.Concat(in.notes(), in.notesAt(u))}
 	for _, c := range in.Policies.StatementsOn(u.Name) {
 		if stored, ok := in.View.Policy(c.Policy); !ok || len(stored.Rules) == 0 {
-			list.Items = append(list.Items, &AccessRule{
+			list.Items = append(list.Items, &wire.AccessRule{
 				Policy: c.Policy, Effect: c.Effect, Holder: c.Holder, Needs: c.Needs, Cedar: c.Text, End: c.End,
 			})
 		}
@@ -132,25 +53,25 @@ func (in Inspector) RulesAt(u *raftfsm.Upstream, withUsers bool) AccessRules {
 	for _, item := range list.Items {
 		item.HasEnded = hasEnded(item.End, in.Now)
 	}
-	slices.SortStableFunc(list.Items, func(a, b *AccessRule) int { return cmp.Or(a.rank()-b.rank(), cmp.Compare(a.Holder, b.Holder)) })
+	slices.SortStableFunc(list.Items, func(a, b *wire.AccessRule) int { return cmp.Or(rankOf(a)-rankOf(b), cmp.Compare(a.Holder, b.Holder)) })
 	list.Roles = in.membersOfRoles(list.Items)
 	return list
 }
 
 // mark sets Override in the items of the rule at position n of a policy.
-func (f *OverrideFinder) mark(items []*AccessRule, p *raftfsm.Policy, n int) {
+func (f *OverrideFinder) mark(items []*wire.AccessRule, p *raftfsm.Policy, n int) {
 	if len(items) == 0 {
 		return
 	}
 	for _, holder := range holdersOf(p.Rules[n]) {
 		if o, ok := f.InRule(p, n, holder); ok {
-			items[slices.IndexFunc(items, func(item *AccessRule) bool { return item.Holder == o.Holder })].Override = &o
+			items[slices.IndexFunc(items, func(item *wire.AccessRule) bool { return item.Holder == o.Holder })].Override = &o
 		}
 	}
 }
 
 // describeRule returns one item for each principal of a rule, or none if the rule does not concern the upstream.
-func describeRule(stored *raftfsm.Policy, r manifest.Rule, upstream string) (items []*AccessRule) {
+func describeRule(stored *raftfsm.Policy, r manifest.Rule, upstream string) (items []*wire.AccessRule) {
 	isWildcard := false
 	namesThere := func(ids []string) (names []string) {
 		for _, id := range ids {
@@ -161,7 +82,7 @@ func describeRule(stored *raftfsm.Policy, r manifest.Rule, upstream string) (ite
 		}
 		return names
 	}
-	item := AccessRule{
+	item := wire.AccessRule{
 		Policy: stored.Name, Effect: policytext.EffectPermit, End: r.End(), After: r.After, Unless: r.Unless,
 		Claims: r.Claims, UnlessClaims: r.UnlessClaims,
 		Tools: namesThere(r.Tools), Prompts: namesThere(r.Prompts), Resources: namesThere(r.Resources),
@@ -183,7 +104,7 @@ func describeRule(stored *raftfsm.Policy, r manifest.Rule, upstream string) (ite
 	if r.Everyone {
 		item.Holder = "everyone"
 		item.IsSwitch = policy.IsNameOfSwitch(stored.Name) && len(item.Tools) == 1
-		return []*AccessRule{&item}
+		return []*wire.AccessRule{&item}
 	}
 	for kind, names := range callersOf(&r) {
 		item.HostedDomain = ""
@@ -198,8 +119,8 @@ func describeRule(stored *raftfsm.Policy, r manifest.Rule, upstream string) (ite
 	return items
 }
 
-func (in Inspector) membersOfRoles(items []*AccessRule) map[string]RoleMembers {
-	roles := map[string]RoleMembers{}
+func (in Inspector) membersOfRoles(items []*wire.AccessRule) map[string]wire.RoleMembers {
+	roles := map[string]wire.RoleMembers{}
 	for _, item := range items {
 		var names []string
 		if item.Approver != "" && item.Approver != policytext.ApproverUser {
@@ -211,7 +132,7 @@ func (in Inspector) membersOfRoles(items []*AccessRule) map[string]RoleMembers {
 		for _, name := range names {
 			role, _ := in.View.Role(name)
 			role = cmp.Or(role, &raftfsm.Role{}) // agents can have a role that no resource defines
-			roles[name] = RoleMembers{Groups: role.Groups, Agents: slices.Clip(role.Agents), Users: len(role.Users)}
+			roles[name] = wire.RoleMembers{Groups: role.Groups, Agents: slices.Clip(role.Agents), Users: len(role.Users)}
 		}
 	}
 	for agent := range in.View.Agents() {

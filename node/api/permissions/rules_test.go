@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -54,14 +55,17 @@ func TestRemovingARuleDoesNotAffectOtherCallersUpstreamsOrRules(t *testing.T) {
 		{Groups: list{"i#a"}, Tools: list{"hr/pay"}, Until: shared.Until},
 	}
 	in := inspect(t, rules("p", (&manifest.Policy{Spec: manifest.PolicySpec{Allow: all}}).Record().Rules...))
-	remove := func(digest string, h Holder) (Plan, error) {
-		return in.Remove(Withdrawal{Upstream: "crm", Policy: "p", Rule: digest}, Party{Holder: h})
+	remove := func(digest string, h wire.Holder) (Plan, error) {
+		return in.Remove(wire.Withdrawal{Upstream: "crm", Policy: "p", Rule: digest}, Party{Holder: h})
 	}
-	group := Holder{Group: "i#a"}
+	group := wire.Holder{Group: "i#a"}
 	if got, err := remove(digestOf(shared), group); err != nil || !reflect.DeepEqual(got.Put[0].Spec.Allow, want) {
 		t.Errorf("Remove = %+v, %v, want the rules %+v", got, err, want)
 	}
-	for digest, h := range map[string]Holder{digestOf(wide): group, "outdated": group, digestOf(shared): {Grantee: Grantee{User: "i#a"}}} {
+	for digest, h := range map[string]wire.Holder{
+		digestOf(wide): group, "outdated": group,
+		digestOf(shared): {Grantee: wire.Grantee{User: "i#a"}},
+	} {
 		if got, err := remove(digest, h); err == nil {
 			t.Errorf("Remove(%s, %s) = %+v, want a refusal", digest, h, got)
 		}

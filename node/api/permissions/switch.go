@@ -8,40 +8,24 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/policytext"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// The states of a ToolSwitch.
-const (
-	SwitchOff = "off"
-	SwitchOn  = "on"
-)
-
-// ToolSwitch switches a tool off for all present and future callers, or on again.
-type ToolSwitch struct {
-	Upstream     string `json:"upstream" minLength:"1" maxLength:"31"`
-	Tool         string `json:"tool" minLength:"1" maxLength:"512" doc:"A name or a pattern, without the upstream."`
-	State        string `json:"state" enum:"off,on"`
-	AllowUnknown bool   `json:"allowUnknown,omitempty" doc:"Switch the tool off even if the upstream has not listed it."`
-}
-
-// Target returns UPSTREAM/TOOL.
-func (s ToolSwitch) Target() string { return raftfsm.ToolID(s.Upstream, s.Tool) }
-
 // Switch plans to write or delete a policy that denies a tool to everyone. The switch is a policy, because lists, previews and rollback
 // follow policies already, and because applying the upstream's file would overwrite a field there.
-func (in Inspector) Switch(s ToolSwitch) (Plan, error) {
+func (in Inspector) Switch(s wire.ToolSwitch) (Plan, error) {
 	s.Tool = policy.FullToolName(in.View, s.Upstream, s.Tool)
 	p := Plan{party: Party{Description: "everyone"}, target: target{upstream: s.Upstream, tools: []string{s.Tool}}}
-	if s.State == SwitchOn {
+	if s.State == wire.SwitchOn {
 		return in.switchOn(s, p)
 	}
 	return in.switchOff(s, p)
 }
 
 // policiesOfSwitch compares names too, because an equal policy that somebody has written may be meant to last.
-func (in Inspector) policiesOfSwitch(s ToolSwitch) (found []*raftfsm.Policy) {
+func (in Inspector) policiesOfSwitch(s wire.ToolSwitch) (found []*raftfsm.Policy) {
 	text := policy.SwitchCedar(s.Upstream, s.Tool)
 	for stored := range in.View.Policies() {
 		if policy.IsNameOfSwitch(stored.Name) && stored.Cedar == text && !stored.Shadow {
@@ -52,11 +36,11 @@ func (in Inspector) policiesOfSwitch(s ToolSwitch) (found []*raftfsm.Policy) {
 }
 
 // switchOff succeeds for a tool that is off already, because two people may respond to the same incident.
-func (in Inspector) switchOff(s ToolSwitch, p Plan) (Plan, error) {
+func (in Inspector) switchOff(s wire.ToolSwitch, p Plan) (Plan, error) {
 	document := documentOf(&raftfsm.Policy{Name: in.newName(manifest.KindPolicy, policy.SwitchPrefix+s.Target(), s.Target())})
 	if stored := in.policiesOfSwitch(s); len(stored) > 0 {
 		document = documentOf(stored[0])
-		p.preview.remark(s.Target() + " was off already.")
+		addRemark(&p.preview, s.Target()+" was off already.")
 	} else if problem := in.describeUnknownTool(s.Upstream, s.Tool); problem != "" && !s.AllowUnknown {
 		return p, refusef("nothing was switched off, because %s: check the spelling, or deny it in advance (--allow-unknown)", problem)
 	}
@@ -70,13 +54,13 @@ func (in Inspector) switchOff(s ToolSwitch, p Plan) (Plan, error) {
 	}
 	in.writeDenial(&p, document)
 	p.preview.Summary = fmt.Sprintf("Policy %s switches off %s, for all present and future callers.", document.Metadata.Name, p.target)
-	p.preview.remark("Calls that are running will finish. To end them, stop all calls to the server (`sallyport revoke server " +
-		s.Upstream + "`).")
+	addRemark(&p.preview, "Calls that are running will finish. To end them, stop all calls to the server (`sallyport revoke server "+
+		s.Upstream+"`).")
 	return p, nil
 }
 
-func (in Inspector) switchOn(s ToolSwitch, p Plan) (Plan, error) {
-	p.grant = &Grant{} // so that the preview names the callers who stay denied
+func (in Inspector) switchOn(s wire.ToolSwitch, p Plan) (Plan, error) {
+	p.grant = &wire.Grant{} // so that the preview names the callers who stay denied
 	for _, stored := range in.policiesOfSwitch(s) {
 		p.Delete = append(p.Delete, stored.Name)
 	}
@@ -88,7 +72,7 @@ func (in Inspector) switchOn(s ToolSwitch, p Plan) (Plan, error) {
 		return p, refusef("nothing was changed, because no switch is off for exactly %s. Other rules can deny it: edit or delete them in %s",
 			s.Target(), describePolicies(others))
 	case len(others) > 0:
-		p.preview.caveat("Other rules that can deny " + s.Target() + " stay, in " + describePolicies(others) + ".")
+		addCaveat(&p.preview, "Other rules that can deny "+s.Target()+" stay, in "+describePolicies(others)+".")
 	}
 	p.preview.Summary = fmt.Sprintf("Deleting %s switches on %s. No permit is added, so the other rules decide.",
 		describePolicies(p.Delete), p.target)
@@ -96,7 +80,7 @@ func (in Inspector) switchOn(s ToolSwitch, p Plan) (Plan, error) {
 }
 
 // forbidsOf names the policies that can deny the tools of a switch to any caller, including one who is not known yet.
-func (in Inspector) forbidsOf(s ToolSwitch) (names []string) {
+func (in Inspector) forbidsOf(s wire.ToolSwitch) (names []string) {
 	overlaps := func(id string) bool {
 		return toolname.Selects(id, s.Upstream, s.Tool) || toolname.Match(s.Target(), id)
 	}

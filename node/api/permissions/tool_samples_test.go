@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -18,11 +19,11 @@ func TestReportsExamineOneToolOfEachClass(t *testing.T) {
 	))...).forManyCallers()
 	u, _ := in.View.Upstream("big")
 	finder := in.newCellFinder("")
-	cell := finder.usableBy(in.subject(Grantee{Agent: "A"}), u).cell
+	cell := finder.usableBy(in.subject(wire.Grantee{Agent: "A"}), u).cell
 	if cell.ToolCount() != "89 of 100" || finder.examinedTools != 2 {
 		t.Errorf("got %s after examining %d tools, want 89 of 100 after 2", cell.ToolCount(), finder.examinedTools)
 	}
-	if got := len(in.forecast(in.subject(Grantee{Agent: "A"}), u)); got != 1 {
+	if got := len(in.forecast(in.subject(wire.Grantee{Agent: "A"}), u)); got != 1 {
 		t.Errorf("the forecast has %d items, want one for all permitted tools", got)
 	}
 }

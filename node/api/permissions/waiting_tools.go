@@ -50,6 +50,6 @@ func (c *comparison) describeWaiting() {
 		}
 	}
 	if len(waiting) > 0 {
-		c.preview.caveat(fmt.Sprintf("For all callers, %s for review: %s.", policy.DescribeWaiting(waiting), reason))
+		addCaveat(&c.preview, fmt.Sprintf("For all callers, %s for review: %s.", policy.DescribeWaiting(waiting), reason))
 	}
 }

@@ -7,39 +7,12 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/policytext"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// The methods of a Withdrawal.
-const (
-	MethodOnly   = "only"   // change nobody else's access: see Remove
-	MethodEdit   = "edit"   // remove the permits from their policies
-	MethodForbid = "forbid" // keep the permits, and add a policy that forbids the grantee
-)
-
-// Withdrawal takes a tool, or a whole upstream, away from a holder. Only MethodOnly accepts more than an agent or a user.
-type Withdrawal struct {
-	Holder
-	Upstream string `json:"upstream" minLength:"1" maxLength:"31"`
-	Tool     string `json:"tool,omitempty" maxLength:"512" doc:"The default is everything on the upstream. With only, * is a wildcard."`
-	Method   string `json:"method,omitempty" enum:"edit,forbid,only" doc:"The default is edit, unless the permits cover other items too."`
-	Policy   string `json:"policy,omitempty" maxLength:"63" doc:"With only: change just this policy, and add no exception."`
-	Rule     string `json:"rule,omitempty" maxLength:"64" doc:"With policy: change just the rule that has this digest in the list of rules."`
-
-	AllowUnknown bool `json:"allowUnknown,omitempty" doc:"With only: add an exception even if the caller or the tool is not known yet."`
-	Exception    bool `json:"exception,omitempty" doc:"With only: add an exception, and edit no permit."`
-}
-
-// Target returns UPSTREAM/TOOL, or UPSTREAM/* for the whole upstream.
-func (w Withdrawal) Target() string {
-	if w.Tool == "" {
-		return w.Upstream + "/*"
-	}
-	return w.Upstream + "/" + w.Tool
-}
-
-func (w Withdrawal) target() target {
+func targetOf(w wire.Withdrawal) target {
 	if w.Tool == "" {
 		return target{upstream: w.Upstream, tools: []string{"*"}, others: []string{"*"}}
 	}
@@ -48,7 +21,7 @@ func (w Withdrawal) target() target {
 
 // Plan plans a withdrawal by MethodEdit or MethodForbid. It finds all permits behind the access, because removing only one of them would
 // change nothing.
-func (in Inspector) Plan(w Withdrawal) (Plan, error) {
+func (in Inspector) Plan(w wire.Withdrawal) (Plan, error) {
 	actions := []string{callTool, "prompts/get", "resources/read"}
 	if w.Tool != "" {
 		actions = actions[:1]
@@ -64,7 +37,7 @@ func (in Inspector) Plan(w Withdrawal) (Plan, error) {
 	if len(permits) == 0 {
 		return Plan{}, refusef("no policy permits %s to %s, so there is no access to remove", w.Target(), w.Grantee)
 	}
-	plan := Plan{Method: MethodEdit, party: Party{Holder: w.Holder}}
+	plan := Plan{Method: wire.MethodEdit, party: Party{Holder: w.Holder}}
 	for stored := range in.View.Policies() {
 		if clauses := permits[stored.Name]; clauses != nil {
 			if err := plan.edit(w, stored, clauses); err != nil {
@@ -72,20 +45,22 @@ func (in Inspector) Plan(w Withdrawal) (Plan, error) {
 			}
 		}
 	}
-	if w.Method == MethodForbid || (w.Method == "" && slices.ContainsFunc(plan.removed, w.isExceededBy)) {
+	if w.Method == wire.MethodForbid || (w.Method == "" && slices.ContainsFunc(plan.removed, excessOver(w))) {
 		exception, _ := in.exception(w, plan.party)
-		return Plan{Method: MethodForbid, party: plan.party, Put: []*manifest.Policy{exception}, removed: []string{w.Target()}}, nil
+		return Plan{Method: wire.MethodForbid, party: plan.party, Put: []*manifest.Policy{exception}, removed: []string{w.Target()}}, nil
 	}
 	return plan, nil
 }
 
-// isExceededBy reports whether a pattern covers more than the withdrawal asks for.
-func (w Withdrawal) isExceededBy(pattern string) bool {
-	upstream, name, _ := toolname.Split(pattern)
-	return upstream != w.Upstream || (w.Tool != "" && toolname.IsPattern(name))
+// excessOver returns a test for the patterns that cover more than the withdrawal asks for.
+func excessOver(w wire.Withdrawal) func(pattern string) bool {
+	return func(pattern string) bool {
+		upstream, name, _ := toolname.Split(pattern)
+		return upstream != w.Upstream || (w.Tool != "" && toolname.IsPattern(name))
+	}
 }
 
-func (p *Plan) edit(w Withdrawal, stored *raftfsm.Policy, permits []policytext.Clause) (err error) {
+func (p *Plan) edit(w wire.Withdrawal, stored *raftfsm.Policy, permits []policytext.Clause) (err error) {
 	document := documentOf(stored)
 	var positions []int
 	var holders []string
@@ -102,7 +77,7 @@ func (p *Plan) edit(w Withdrawal, stored *raftfsm.Policy, permits []policytext.C
 	} else {
 		var rules []manifest.Rule
 		for _, r := range spec.Allow {
-			left, removed := cut(r, holders, w.overlaps)
+			left, removed := cut(r, holders, overlapWith(w))
 			rules, p.removed = append(rules, left...), append(p.removed, removed...)
 		}
 		spec.Allow = rules
@@ -111,10 +86,12 @@ func (p *Plan) edit(w Withdrawal, stored *raftfsm.Policy, permits []policytext.C
 	return err
 }
 
-// overlaps is the itemTest for entries that stand for any part of the withdrawal.
-func (w Withdrawal) overlaps(id string, isTool bool) bool {
-	if w.Tool == "" {
-		return toolname.SelectsUpstream(id, w.Upstream)
+// overlapWith returns the itemTest for entries that stand for any part of the withdrawal.
+func overlapWith(w wire.Withdrawal) itemTest {
+	return func(id string, isTool bool) bool {
+		if w.Tool == "" {
+			return toolname.SelectsUpstream(id, w.Upstream)
+		}
+		return isTool && toolname.Selects(id, w.Upstream, w.Tool)
 	}
-	return isTool && toolname.Selects(id, w.Upstream, w.Tool)
 }

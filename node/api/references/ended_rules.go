@@ -5,10 +5,11 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // MarkEnded sets the problem of each rule whose end has passed, so that the rule is not taken for access that the group still has.
-func (x *GroupRules) MarkEnded(rules []GroupRule, now time.Time) {
+func (x *GroupRules) MarkEnded(rules []wire.GroupRule, now time.Time) {
 	for i, rule := range rules {
 		p, ok := x.view.Policy(rule.Name)
 		if !ok || rule.Kind != manifest.KindPolicy {

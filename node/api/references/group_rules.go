@@ -8,46 +8,38 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/policytext"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
-
-// GroupRule is a place where a resource names a group.
-type GroupRule struct {
-	Kind    manifest.Kind `json:"kind"`
-	Name    string        `json:"name"`
-	Pointer string        `json:"pointer" doc:"The field, as a JSON pointer."`
-	Summary string        `json:"summary" doc:"What the rule does, in words."`
-	Problem string        `json:"problem,omitempty" doc:"Why the rule may not do that, and the remedy."`
-}
 
 // GroupRules finds the rules that name a group. It reads the configuration once for any number of groups.
 type GroupRules struct {
 	view raftfsm.View
 	// Both maps have keys of the form IDP#NAME. Admin roles are kept apart, because they know a group by other names than policies do.
-	access, admin map[string][]GroupRule
+	access, admin map[string][]wire.GroupRule
 }
 
 // FindGroupRules collects the rules in v that name groups.
 func FindGroupRules(v raftfsm.View) *GroupRules {
-	x := &GroupRules{view: v, access: map[string][]GroupRule{}, admin: map[string][]GroupRule{}}
+	x := &GroupRules{view: v, access: map[string][]wire.GroupRule{}, admin: map[string][]wire.GroupRule{}}
 	for r := range (Selection{}).resources(v) {
 		x.addResource(r)
 	}
 	return x
 }
 
-func ruleAt(r manifest.Resource, pointer, summary string) GroupRule {
-	return GroupRule{Kind: r.Head().Kind, Name: r.Head().Metadata.Name, Pointer: pointer, Summary: summary}
+func ruleAt(r manifest.Resource, pointer, summary string) wire.GroupRule {
+	return wire.GroupRule{Kind: r.Head().Kind, Name: r.Head().Metadata.Name, Pointer: pointer, Summary: summary}
 }
 
-func (x *GroupRules) add(rule GroupRule, groups ...string) {
+func (x *GroupRules) add(rule wire.GroupRule, groups ...string) {
 	for _, id := range groups {
 		x.access[id] = append(x.access[id], rule)
 	}
 }
 
-func (x *GroupRules) addAdmin(rule GroupRule, idp, entry string) {
+func (x *GroupRules) addAdmin(rule wire.GroupRule, idp, entry string) {
 	if name, isGroup := strings.CutPrefix(entry, raftfsm.AdminGroup); isGroup {
 		id := raftfsm.UserID(idp, name)
 		x.admin[id] = append(x.admin[id], rule)
@@ -137,7 +129,7 @@ func (x *GroupRules) addPolicy(p *manifest.Policy) {
 
 // namesGroupAt reports whether any rule names a group of an identity provider.
 func (x *GroupRules) namesGroupAt(idp string) bool {
-	for _, rules := range []map[string][]GroupRule{x.access, x.admin} {
+	for _, rules := range []map[string][]wire.GroupRule{x.access, x.admin} {
 		for id := range rules {
 			if strings.HasPrefix(id, raftfsm.UserID(idp, "")) {
 				return true
@@ -162,9 +154,9 @@ func someOf(names []string) string {
 }
 
 // Of returns the rules that name a group, also by a former name. For a group that only claims report, g has just IdP and Name.
-func (x *GroupRules) Of(g *raftfsm.Group) []GroupRule {
-	c, rules := checker{index: newIndex(x.view)}, []GroupRule{}
-	add := func(found []GroupRule, problem string) {
+func (x *GroupRules) Of(g *raftfsm.Group) []wire.GroupRule {
+	c, rules := checker{index: newIndex(x.view)}, []wire.GroupRule{}
+	add := func(found []wire.GroupRule, problem string) {
 		for _, rule := range found {
 			rule.Problem = problem
 			rules = append(rules, rule)
@@ -193,6 +185,6 @@ func (x *GroupRules) Of(g *raftfsm.Group) []GroupRule {
 			rules = append(rules, rule)
 		}
 	}
-	slices.SortStableFunc(rules, func(a, b GroupRule) int { return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name)) })
+	slices.SortStableFunc(rules, func(a, b wire.GroupRule) int { return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name)) })
 	return slices.Compact(rules)
 }

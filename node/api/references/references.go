@@ -11,22 +11,34 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // Warning describes one field of a resource that is probably a mistake.
 type Warning struct {
-	Kind    manifest.Kind `json:"kind"`
-	Name    string        `json:"name"`
-	Pointer string        `json:"pointer,omitempty" doc:"The field, as a JSON pointer."`
-	Message string        `json:"message"`
+	Kind    manifest.Kind
+	Name    string
+	Pointer string // the field, as a JSON pointer
+	Message string
 	// IsNote means that the warning does not fail a strict change, because it is uncertain, only informs, or leaves nothing unguarded.
-	IsNote bool `json:"-"`
+	IsNote bool
 	// Remedy is the advice for doctor, if correcting a name is not what helps.
-	Remedy string `json:"-"`
+	Remedy string
 
 	about string // the name in the field, if the warning is about one
 }
+
+// Public returns the warning as clients get it.
+func (w Warning) Public() wire.Warning {
+	return wire.Warning{Kind: w.Kind, Name: w.Name, Pointer: w.Pointer, Message: w.Message}
+}
+
+// Text returns the field and the message.
+func (w Warning) Text() string { return w.Public().Text() }
+
+// String returns the resource, the field and the message.
+func (w Warning) String() string { return w.Public().String() }
 
 // NamesOtherTeam reports whether the warning is about a team's reference to an agent, role or upstream of another team.
 func (w Warning) NamesOtherTeam(v raftfsm.View) bool {
@@ -37,16 +49,6 @@ func (w Warning) NamesOtherTeam(v raftfsm.View) bool {
 		return owner != nil && owner.Name != own.Name
 	}
 	return own != nil && slices.ContainsFunc([]manifest.Kind{manifest.KindAgent, manifest.KindRole, manifest.KindUpstream}, isForeign)
-}
-
-// Text returns the field and the message.
-func (w Warning) Text() string {
-	return manifest.Problem{Pointer: w.Pointer, Message: w.Message}.Error()
-}
-
-// String returns the resource, the field and the message.
-func (w Warning) String() string {
-	return strings.ToLower(string(w.Kind)) + "/" + w.Name + ": " + w.Text()
 }
 
 // Check returns the warnings about all resources in v.

@@ -13,7 +13,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/revocation"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -38,11 +37,11 @@ type Revoker struct {
 }
 
 // Revoke audits and submits a revocation, and returns its progress.
-func (n *Revoker) Revoke(ctx context.Context, e wire.RevokeRequest) (wire.Ended, error) {
+func (n *Revoker) Revoke(ctx context.Context, e Request) (Ended, error) {
 	r := raftfsm.Revocation{ID: "rv-" + strings.ToLower(rand.Text()[:16]), Kind: e.Kind, Subject: e.Subject, Reason: e.Reason, By: e.By}
 	r.SignOut, r.AsideUntil, r.Suspends = e.SignOut, e.AsideUntil, e.Suspends
 	r.IsRoutine = e.IsRoutine
-	out := wire.Ended{ID: r.ID, Recorded: true}
+	out := Ended{ID: r.ID, Recorded: true}
 	e.Record.ID = "ad-" + strings.ToLower(rand.Text()[:16])
 	e.Record.Kind = auditrecord.KindAdmin
 	e.Record.Decision = auditrecord.Allowed
@@ -76,7 +75,7 @@ func (n *Revoker) Revoke(ctx context.Context, e wire.RevokeRequest) (wire.Ended,
 
 // RevokeAndWait revokes access like Revoke, for callers that can react to a failure only by retrying. It returns nil only once no node
 // serves the revoked subject.
-func (n *Revoker) RevokeAndWait(ctx context.Context, e wire.RevokeRequest) error {
+func (n *Revoker) RevokeAndWait(ctx context.Context, e Request) error {
 	e.Wait = true
 	ended, err := n.Revoke(ctx, e)
 	if err != nil {
@@ -94,26 +93,26 @@ func (n *Revoker) RevokeAndWait(ctx context.Context, e wire.RevokeRequest) error
 
 // User revokes all access of a user at their identity provider's request. asideUntil is as in raftfsm.Revocation.
 func (n *Revoker) User(ctx context.Context, user, reason string, asideUntil int64) error {
-	return n.RevokeAndWait(ctx, wire.RevokeRequest{
+	return n.RevokeAndWait(ctx, Request{
 		Kind: raftfsm.RevokeUser, Subject: user, Reason: reason, By: "identity provider", AsideUntil: asideUntil,
 	})
 }
 
 // UserRoutinely is User for the user's own password change or logout. See raftfsm.Revocation.IsRoutine.
 func (n *Revoker) UserRoutinely(ctx context.Context, user, reason string, asideUntil int64) error {
-	return n.RevokeAndWait(ctx, wire.RevokeRequest{
+	return n.RevokeAndWait(ctx, Request{
 		Kind: raftfsm.RevokeUser, Subject: user, Reason: reason, By: "identity provider", AsideUntil: asideUntil, IsRoutine: true,
 	})
 }
 
 // Session revokes a session that has been logged out at its identity provider.
 func (n *Revoker) Session(ctx context.Context, session, reason string) error {
-	return n.RevokeAndWait(ctx, wire.RevokeRequest{Kind: raftfsm.RevokeSession, Subject: session, Reason: reason, By: "identity provider"})
+	return n.RevokeAndWait(ctx, Request{Kind: raftfsm.RevokeSession, Subject: session, Reason: reason, By: "identity provider"})
 }
 
 // SignOut ends an admin token whose sign-in has been logged out at its identity provider.
 func (n *Revoker) SignOut(ctx context.Context, token, reason string) error {
-	return n.RevokeAndWait(ctx, wire.RevokeRequest{
+	return n.RevokeAndWait(ctx, Request{
 		Kind: raftfsm.RevokeToken, Subject: token, SignOut: true, Reason: reason,
 		By: "identity provider",
 	})
@@ -121,5 +120,5 @@ func (n *Revoker) SignOut(ctx context.Context, token, reason string) error {
 
 // Authorization revokes a user's grant to an OAuth client.
 func (n *Revoker) Authorization(ctx context.Context, id, reason string) error {
-	return n.RevokeAndWait(ctx, wire.RevokeRequest{Kind: raftfsm.RevokeToken, Subject: id, Reason: reason, By: "authorization server"})
+	return n.RevokeAndWait(ctx, Request{Kind: raftfsm.RevokeToken, Subject: id, Reason: reason, By: "authorization server"})
 }

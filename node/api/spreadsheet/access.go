@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
@@ -58,7 +57,7 @@ func writeCaller(w *writer, c wire.EntitledCaller) {
 		kind = "agent"
 	}
 	if len(c.Entitlements) == 0 { // the caveats say why the caller is listed
-		c.Entitlements = []permissions.Entitlement{{Verdict: permissions.Unknown}}
+		c.Entitlements = []wire.Entitlement{{Verdict: wire.VerdictUnknown}}
 	}
 	for _, e := range c.Entitlements {
 		from, until := describePeriod(e)
@@ -74,7 +73,7 @@ func writeCaller(w *writer, c wire.EntitledCaller) {
 }
 
 // describePeriod returns the first and the last second. Access that was given until 31 March thus shows that day, and not 1 April.
-func describePeriod(e permissions.Entitlement) (from, until string) {
+func describePeriod(e wire.Entitlement) (from, until string) {
 	if e.Upstream == "" {
 		return "", ""
 	}

@@ -10,12 +10,12 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // MatrixSource is the part of the admin API that Matrix reads.
 type MatrixSource interface {
-	AccessMatrix(context.Context, url.Values) (permissions.AccessMatrix, error)
+	AccessMatrix(context.Context, url.Values) (wire.AccessMatrix, error)
 }
 
 // MatrixEntry is a cell of the access matrix, with its row and its column.
@@ -27,7 +27,7 @@ type MatrixEntry struct {
 	Members       int    `json:"members,omitempty"`
 	GroupsUnknown string `json:"groupsUnknown,omitempty"`
 	// The cell's Upstream is empty in the only entry of a row whose access is not known at all.
-	permissions.AccessCell
+	wire.AccessCell
 }
 
 // Notes says what limits the verdict, and whether the permit is unused.
@@ -77,7 +77,7 @@ func EachMatrixEntry(ctx context.Context, source MatrixSource, query url.Values,
 		for _, row := range first.Rows {
 			whole := newMatrixEntry(row)
 			if len(entries[whole.ID]) == 0 && row.GroupsUnknown != "" {
-				whole.Verdict = permissions.Unknown
+				whole.Verdict = wire.VerdictUnknown
 				take(whole)
 			}
 			for _, e := range entries[whole.ID] {
@@ -94,7 +94,7 @@ func EachMatrixEntry(ctx context.Context, source MatrixSource, query url.Values,
 // readMatrixRows reads all columns of one page of rows. It returns the first answer, and the entries by the ids of their rows.
 func readMatrixRows(
 	ctx context.Context, source MatrixSource, query url.Values, notes *[]string,
-) (first permissions.AccessMatrix, entries map[string][]MatrixEntry, _ error) {
+) (first wire.AccessMatrix, entries map[string][]MatrixEntry, _ error) {
 	entries = map[string][]MatrixEntry{}
 	for query.Del("afterUpstream"); ; {
 		pageCtx, cancel := context.WithTimeout(ctx, pageTimeout)
@@ -128,7 +128,7 @@ func readMatrixRows(
 	}
 }
 
-func newMatrixEntry(row *permissions.AccessRow) MatrixEntry {
+func newMatrixEntry(row *wire.AccessRow) MatrixEntry {
 	e := MatrixEntry{
 		Type: "agent", ID: cmp.Or(row.Agent, row.User, row.Group), Name: cmp.Or(row.UserName, row.GroupName), Members: row.Members,
 		GroupsUnknown: row.GroupsUnknown,

@@ -7,22 +7,22 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // pagedMatrix holds the answers by the parameters after and afterUpstream.
-type pagedMatrix map[string]permissions.AccessMatrix
+type pagedMatrix map[string]wire.AccessMatrix
 
-func (m pagedMatrix) AccessMatrix(_ context.Context, query url.Values) (permissions.AccessMatrix, error) {
+func (m pagedMatrix) AccessMatrix(_ context.Context, query url.Values) (wire.AccessMatrix, error) {
 	return m[query.Get("after")+" "+query.Get("afterUpstream")], nil
 }
 
 func TestMatrixHasTheCellsOfAllPagesRowByRow(t *testing.T) {
-	type rows = []*permissions.AccessRow
-	row := func(group, verdict string) *permissions.AccessRow {
-		return &permissions.AccessRow{Group: "i#" + group, GroupName: group, Cells: []permissions.AccessCell{{Verdict: verdict}}}
+	type rows = []*wire.AccessRow
+	row := func(group, verdict string) *wire.AccessRow {
+		return &wire.AccessRow{Group: "i#" + group, GroupName: group, Cells: []wire.AccessCell{{Verdict: verdict}}}
 	}
-	unverified := &permissions.AccessRow{Grantee: permissions.Grantee{User: "i#u"}, GroupsUnknown: "they are old"}
+	unverified := &wire.AccessRow{Grantee: wire.Grantee{User: "i#u"}, GroupsUnknown: "they are old"}
 	notes := []string{"Calls to hr are stopped."}
 	source := pagedMatrix{
 		" ":    {Upstreams: []string{"crm"}, Rows: rows{row("=a", "allowed"), row("b", "approval")}, Next: "b", NextUpstream: "crm"},

@@ -14,7 +14,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/sallyport-gateway/sallyport/node/api/client"
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
@@ -77,7 +76,7 @@ func TestListedNameCannotBeMistakenForTwo(t *testing.T) {
 }
 
 // callerPages serves one caller on each page.
-type callerPages []permissions.Entitled
+type callerPages []wire.Entitled
 
 func (p callerPages) Entitlements(_ context.Context, after string) (wire.EntitlementList, error) {
 	if len(after) == len(p) {
@@ -93,8 +92,8 @@ func TestAccessLosesNoToolCaveatOrNote(t *testing.T) {
 	}
 	var file strings.Builder
 	_, err := Access(t.Context(), &file, WithNotes, callerPages{
-		{Grantee: permissions.Grantee{Agent: "A"}, Entitlements: []permissions.Entitlement{{Upstream: "big", Tools: tools}}},
-		{Grantee: permissions.Grantee{User: "i#u"}, Caveats: []string{"a caveat"}},
+		{Grantee: wire.Grantee{Agent: "A"}, Entitlements: []wire.Entitlement{{Upstream: "big", Tools: tools}}},
+		{Grantee: wire.Grantee{User: "i#u"}, Caveats: []string{"a caveat"}},
 	})
 	if got := strings.Join(column(t, file.String(), "tools"), ", "); err != nil || !strings.HasPrefix(got, List(tools)) {
 		t.Errorf("got %d bytes of tools (err %v), want all %d", len(got), err, len(List(tools)))

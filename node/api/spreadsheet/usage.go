@@ -9,15 +9,14 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // Usage writes the counts of calls for a query. With By, the file has that table alone. Without it, the file has the total, the count of
 // each interval and every breakdown that the caller may see, and the first column tells these apart. With Unused, it lists servers and
 // tools instead. The result holds what was read, also with ErrUnknownName.
-func Usage(ctx context.Context, out io.Writer, layout Layout, source client.UsageSource, q client.UsageQuery) (client.UsageReport, error) {
-	report, err := client.ReadUsageReport(ctx, timedUsage{source}, q)
+func Usage(ctx context.Context, out io.Writer, layout Layout, source wire.UsageSource, q wire.UsageQuery) (wire.UsageReport, error) {
+	report, err := wire.ReadUsageReport(ctx, timedUsage{source}, q)
 	if err != nil {
 		return report, err
 	}
@@ -51,15 +50,15 @@ func Usage(ctx context.Context, out io.Writer, layout Layout, source client.Usag
 }
 
 // timedUsage gives each request its own timeout.
-type timedUsage struct{ source client.UsageSource }
+type timedUsage struct{ source wire.UsageSource }
 
-func (t timedUsage) Usage(ctx context.Context, q client.UsageQuery) (wire.Usage, error) {
+func (t timedUsage) Usage(ctx context.Context, q wire.UsageQuery) (wire.Usage, error) {
 	ctx, cancel := context.WithTimeout(ctx, pageTimeout)
 	defer cancel()
 	return t.source.Usage(ctx, q)
 }
 
-func writeUsageTable(w *writer, t client.UsageTable) {
+func writeUsageTable(w *writer, t wire.UsageTable) {
 	step := time.Duration(t.Step)
 	end := t.Since.Add(time.Duration(len(t.Series)) * step)
 	if t.By != "" {

@@ -1,10 +1,6 @@
 package wire
 
-import (
-	"time"
-
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
-)
+import "time"
 
 // The paths of the operations that say who may use what.
 const (
@@ -17,19 +13,19 @@ const (
 
 // GrantRequest asks to give access.
 type GrantRequest struct {
-	permissions.Grant
+	Grant
 	AccessTerms
 }
 
 // WithdrawalRequest asks to remove access.
 type WithdrawalRequest struct {
-	permissions.Withdrawal
+	Withdrawal
 	AccessTerms
 }
 
 // SwitchRequest asks to switch a tool off or on.
 type SwitchRequest struct {
-	permissions.ToolSwitch
+	ToolSwitch
 	AccessTerms
 }
 
@@ -42,16 +38,16 @@ type AccessTerms struct {
 // AccessAnswer is the change that gives or removes access.
 type AccessAnswer struct {
 	ChangeAnswer
-	Digest  string                     `json:"digest"`
-	Preview *permissions.AccessPreview `json:"preview,omitempty" doc:"Withdrawals have it only with the method only."`
+	Digest  string         `json:"digest"`
+	Preview *AccessPreview `json:"preview,omitempty" doc:"Withdrawals have it only with the method only."`
 }
 
 // WithdrawalAnswer is the AccessAnswer of a withdrawal. A dry run of the methods edit and forbid has Losses, with Notes about them.
 type WithdrawalAnswer struct {
 	AccessAnswer
-	Method string                   `json:"method" enum:"edit,forbid,only"`
-	Losses []permissions.AccessLoss `json:"losses,omitempty" nullable:"false"`
-	Notes  []string                 `json:"notes,omitempty" nullable:"false" doc:"Who may lose access without being in losses."`
+	Method string       `json:"method" enum:"edit,forbid,only"`
+	Losses []AccessLoss `json:"losses,omitempty" nullable:"false"`
+	Notes  []string     `json:"notes,omitempty" nullable:"false" doc:"Who may lose access without being in losses."`
 }
 
 // PathReach is the path of the list for access reviews.
@@ -84,7 +80,7 @@ const (
 
 // Overrides lists the limits and end dates of allow rules that wider permits defeat.
 type Overrides struct {
-	Items []permissions.Override `json:"items" nullable:"false"`
+	Items []Override `json:"items" nullable:"false"`
 }
 
 // RuleUser is a user as a rule must name them.
@@ -105,7 +101,7 @@ type EntitlementList struct {
 
 // EntitledCaller adds what a reviewer needs to recognize an agent or user.
 type EntitledCaller struct {
-	permissions.Entitled
+	Entitled
 	Name   string     `json:"name,omitempty"`
 	Email  string     `json:"email,omitempty"`
 	Status UserStatus `json:"status,omitempty" enum:"active,paused,revoked,suspended,disabled"`

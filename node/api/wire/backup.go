@@ -6,10 +6,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-
-	"github.com/sallyport-gateway/sallyport/cluster/backup"
-	"github.com/sallyport-gateway/sallyport/node/identity"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
 )
 
 // PathRestore accepts a backup archive. Only the leader serves it. Other nodes stream the request there.
@@ -17,9 +13,6 @@ const PathRestore = "/v1/restore"
 
 // PathBackup serves a backup archive.
 const PathBackup = "/v1/backup"
-
-// BackupMeta is the metadata stored in a backup archive.
-type BackupMeta = backup.Meta
 
 // RestoreTarget identifies the node to send a restore to.
 type RestoreTarget struct {
@@ -31,20 +24,20 @@ type RestoreTarget struct {
 
 // Restored is the result of a restore.
 type Restored struct {
-	Archive              BackupMeta     `json:"archive"`
-	Index                uint64         `json:"index" doc:"The Raft index at which the restored state took effect."`
-	Incarnation          uint64         `json:"incarnation" doc:"A cluster-wide counter that increases with every restore."`
-	Records              backup.Records `json:"records" doc:"The number of records after the restore."`
-	GatewayTokensRefused int            `json:"gatewayTokensRefused" doc:"Tokens that were valid in the archive and are refused now."`
-	AdminTokensRefused   int            `json:"adminTokensRefused"`
-	CredentialsRevoked   []string       `json:"credentialsRevoked" nullable:"false" doc:"Active in the archive, and revoked since."`
-	CredentialsEmpty     []string       `json:"credentialsEmpty" nullable:"false" doc:"Must be obtained or, if static, applied again."`
-	Lost                 []string       `json:"lost" nullable:"false" doc:"Sealed values that could not be decrypted."`
-	RolesLeftOut         []string       `json:"rolesLeftOut" nullable:"false" doc:"Role grants in the archive that were not restored."`
-	Preview              *Foreseen      `json:"foreseen,omitempty" doc:"Only with dryRun: the tokens and rules that would be affected."`
+	Archive              BackupMeta `json:"archive"`
+	Index                uint64     `json:"index" doc:"The Raft index at which the restored state took effect."`
+	Incarnation          uint64     `json:"incarnation" doc:"A cluster-wide counter that increases with every restore."`
+	Records              Records    `json:"records" doc:"The number of records after the restore."`
+	GatewayTokensRefused int        `json:"gatewayTokensRefused" doc:"Tokens that were valid in the archive and are refused now."`
+	AdminTokensRefused   int        `json:"adminTokensRefused"`
+	CredentialsRevoked   []string   `json:"credentialsRevoked" nullable:"false" doc:"Active in the archive, and revoked since."`
+	CredentialsEmpty     []string   `json:"credentialsEmpty" nullable:"false" doc:"Must be obtained or, if static, applied again."`
+	Lost                 []string   `json:"lost" nullable:"false" doc:"Sealed values that could not be decrypted."`
+	RolesLeftOut         []string   `json:"rolesLeftOut" nullable:"false" doc:"Role grants in the archive that were not restored."`
+	Preview              *Foreseen  `json:"foreseen,omitempty" doc:"Only with dryRun: the tokens and rules that would be affected."`
 
-	Accounts    []AccountSurvival           `json:"accounts,omitempty" doc:"What becomes of users' accounts and sign-ins, by upstream."`
-	Unconfirmed []identity.UnconfirmedUsers `json:"unconfirmed,omitempty" doc:"Restored users who may have left since the backup."`
+	Accounts    []AccountSurvival  `json:"accounts,omitempty" doc:"What becomes of users' accounts and sign-ins, by upstream."`
+	Unconfirmed []UnconfirmedUsers `json:"unconfirmed,omitempty" doc:"Restored users who may have left since the backup."`
 
 	AssertionVerifiers []string `json:"assertionVerifiers,omitempty" nullable:"false" doc:"Upstreams and checks that get signed assertions."`
 }
@@ -72,14 +65,8 @@ const (
 	PartArchive  = "archive"
 )
 
-// ReadBackup verifies the checksums of a streamed archive and returns its metadata.
-func ReadBackup(from io.Reader) (BackupMeta, error) {
-	archive, err := backup.Verify(from)
-	if err != nil {
-		return BackupMeta{}, err
-	}
-	return archive.Meta, nil
-}
+// BackupVerifier reads a whole archive, verifies it, and returns its metadata.
+type BackupVerifier func(io.Reader) (BackupMeta, error)
 
 // BackupKey describes a voter's key-encryption key.
 type BackupKey struct {
@@ -146,19 +133,34 @@ const HeaderWillConfirm = "Sallyport-Will-Confirm"
 // PathRefreshTrials takes an owner's choice to try the refresh tokens that may be spent.
 const PathRefreshTrials = "/v1/refresh-trials"
 
-// AccountSurvival counts what becomes of the accounts at one upstream after a restore, a rollback or a recovery.
-type AccountSurvival = upstream.AccountSurvival
+// AccountSurvival counts what becomes of users' accounts at one upstream after a restore, a rollback or a recovery.
+type AccountSurvival struct {
+	Upstream  string `json:"upstream" doc:"The upstream, or @IDP for the sign-ins at an identity provider."`
+	Continue  int    `json:"continue"`
+	Reconnect int    `json:"reconnect" doc:"Their users must connect or sign in again, at the latest when the access token expires."`
+	Triable   int    `json:"triable" doc:"The subset of reconnect with a single-use refresh token that an owner can choose to try once."`
+	OnTrial   int    `json:"onTrial" doc:"Accounts whose refresh token an owner has chosen to try."`
+	SetAside  int    `json:"setAside" doc:"Accounts that return if their upstream and identity provider are applied again within seven days."`
+}
 
 // RefreshTrials is the state of users' accounts after an owner's choice, or before it for a dry run.
 type RefreshTrials struct {
 	Accounts []AccountSurvival `json:"accounts" nullable:"false"`
 }
 
+// UnconfirmedUsers counts the users of an identity provider who have access again after a restore, although they may have left since the
+// backup.
+type UnconfirmedUsers struct {
+	Provider string `json:"provider"`
+	Pausing  int    `json:"pausing" doc:"Users whose agents pause within a day, unless the identity provider confirms them."`
+	Staying  int    `json:"staying" doc:"Users who keep their access until SCIM or an operator ends it."`
+}
+
 // LeaverRemedy tells an operator how to shut out the users who left after a backup.
 const LeaverRemedy = "Run a full SCIM synchronization at the identity provider, and `sallyport revoke user` for each leaver that it omits."
 
 // DescribeUnconfirmed words the warning about one identity provider's possible leavers.
-func DescribeUnconfirmed(n identity.UnconfirmedUsers) string {
+func DescribeUnconfirmed(n UnconfirmedUsers) string {
 	return fmt.Sprintf("restored users of %s who may have left since the backup: %d pause within a day unless confirmed, %d keep their access",
 		n.Provider, n.Pausing, n.Staying)
 }

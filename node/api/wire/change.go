@@ -10,7 +10,6 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 )
 
 // PathChanges is the path of the operation that changes many resources atomically.
@@ -118,7 +117,7 @@ type ChangedResource struct {
 	// Notes repeats the warnings that only inform, for example that a check was not possible. A strict change may have them.
 	Notes []string `json:"notes,omitempty" nullable:"false"`
 	// Overrides has the limits on a policy's arguments that wider permits defeat. Notes describes them too.
-	Overrides []permissions.Override `json:"overrides,omitempty" nullable:"false"`
+	Overrides []Override `json:"overrides,omitempty" nullable:"false"`
 	// Spared is set if a prune keeps the resource although the documents lack it. A note says why.
 	Spared bool `json:"spared,omitempty"`
 	// Forbidden is set in a dry run if the caller's role may not change the resource.

@@ -3,7 +3,7 @@ package wire
 import (
 	"slices"
 
-	"github.com/sallyport-gateway/sallyport/node/api/references"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
 // Group describes a group of an identity provider's users.
@@ -16,8 +16,8 @@ type Group struct {
 	Source  string   `json:"source" enum:"scim,claim" doc:"claim is that of users' last sign-ins, so other members are not known."`
 	Members int      `json:"members" doc:"Includes blocked users."`
 	// Unlinked is set only for a single group.
-	Unlinked int                    `json:"unlinked,omitempty" doc:"The members whose SCIM accounts name no user. No rule applies to them."`
-	Rules    []references.GroupRule `json:"rules" nullable:"false" doc:"The rules that name the group."`
+	Unlinked int         `json:"unlinked,omitempty" doc:"The members whose SCIM accounts name no user. No rule applies to them."`
+	Rules    []GroupRule `json:"rules" nullable:"false" doc:"The rules that name the group."`
 }
 
 // The sources of groups.
@@ -55,4 +55,13 @@ func (g Group) Notes() (notes []string) {
 			"Check spec.provisioning of the identity provider.")
 	}
 	return notes
+}
+
+// GroupRule is a place where a resource names a group.
+type GroupRule struct {
+	Kind    manifest.Kind `json:"kind"`
+	Name    string        `json:"name"`
+	Pointer string        `json:"pointer" doc:"The field, as a JSON pointer."`
+	Summary string        `json:"summary" doc:"What the rule does, in words."`
+	Problem string        `json:"problem,omitempty" doc:"Why the rule may not do that, and the remedy."`
 }

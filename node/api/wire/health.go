@@ -43,3 +43,6 @@ type AccountsInGrace struct {
 
 // PathBundle is the path of the archive for bug reports.
 const PathBundle = "/v1/bundle"
+
+// PartKeys follows the name of an identity provider and a slash in the subject of a condition about its signing keys.
+const PartKeys = "keys"

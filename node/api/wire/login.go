@@ -35,3 +35,18 @@ type Self struct {
 	Workload string            `json:"workload,omitempty" doc:"The workload that has traded its own token for this one, as IDP#SUB."`
 	Claims   map[string]string `json:"claims,omitempty" doc:"The claims of the workload's token."`
 }
+
+// The paths of an administrator's sign-in, relative to the cluster's public URL.
+const (
+	PathConfirm         = "/login/admin"             // the confirmation page
+	PathConsoleCallback = "/console/signin/callback" // where the console receives the authorization code
+)
+
+// AdminAudiencePath follows the cluster's public URL in the audience of a workload's token for the admin API.
+const AdminAudiencePath = "/v1"
+
+// ConsoleCookie is the name of the console's session cookie. Signing out of the gateway also ends that session.
+const ConsoleCookie = "__Host-sallyport-console"
+
+// ConsoleTokenName is the name of the admin token that the console gets from a sign-in.
+const ConsoleTokenName = "console"

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -51,7 +50,7 @@ type PolicyDecision struct {
 	// Missing is a suggested policy that would permit the call.
 	Missing string `json:"missing,omitempty"`
 	// MissingGrant is Missing as a request to give access. It is set only for tools, and if the names are plain.
-	MissingGrant *permissions.Grant `json:"missingGrant,omitempty"`
+	MissingGrant *Grant `json:"missingGrant,omitempty"`
 	// MissingRule is Missing as an allow rule. It is set only for prompts and resources whose names have no *.
 	MissingRule *manifest.Rule `json:"missingRule,omitempty"`
 	// Unmet lists the policies that would permit the call if their conditions were true.

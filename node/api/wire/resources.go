@@ -1,10 +1,5 @@
 package wire
 
-import (
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
-	"github.com/sallyport-gateway/sallyport/node/api/references"
-)
-
 // Outcome is the effect of a write, or its predicted effect in a dry run.
 type Outcome string
 
@@ -29,10 +24,10 @@ type Applied[D any] struct {
 	// Calls, in a dry run of a policy, lists the last day's audited calls that it would decide differently.
 	Calls []CallChange `json:"calls,omitempty"`
 	// Overrides, Destroys and Losses are as in ChangedResource.
-	Overrides []permissions.Override `json:"overrides,omitempty" nullable:"false"`
-	Destroys  []string               `json:"destroys,omitempty"`
-	Losses    Losses                 `json:"losses,omitempty" nullable:"false"`
-	Resource  *D                     `json:"resource"`
+	Overrides []Override `json:"overrides,omitempty" nullable:"false"`
+	Destroys  []string   `json:"destroys,omitempty"`
+	Losses    Losses     `json:"losses,omitempty" nullable:"false"`
+	Resource  *D         `json:"resource"`
 }
 
 // ManyTools is the number of tools above which a model works better with search than with a full list.
@@ -43,5 +38,5 @@ const PathWarnings = "/v1/warnings"
 
 // Warnings lists the probable mistakes in the stored configuration.
 type Warnings struct {
-	Items []references.Warning `json:"items" nullable:"false"`
+	Items []Warning `json:"items" nullable:"false"`
 }

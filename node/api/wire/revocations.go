@@ -3,8 +3,6 @@ package wire
 import (
 	"strings"
 	"time"
-
-	"github.com/sallyport-gateway/sallyport/cluster/revocation"
 )
 
 // Revocation is a committed revocation. It invalidates everything that its subject had at that point.
@@ -64,6 +62,12 @@ type RevocationAnswer struct {
 	Leftovers []Leftover `json:"leftovers,omitempty" nullable:"false" doc:"What keeps working although the revoked user may know it."`
 }
 
+// The values of RevocationAnswer.State in which a revocation can be final.
+const (
+	RevocationCommitted  = "committed"
+	RevocationSuperseded = "superseded"
+)
+
 // Leftover is a token or an account that outlives the access of a user who may know it.
 type Leftover struct {
 	Kind    string `json:"kind" enum:"token,account"`
@@ -89,7 +93,7 @@ const PathRevocationProgress = PathRevocations + "/{id}/progress"
 
 // Settled reports whether the revocation is final: superseded, or committed with every node either confirmed or no longer serving.
 func (r RevocationAnswer) Settled() bool {
-	return r.State == revocation.StateSuperseded || (r.State == revocation.StateCommitted && (len(r.Missing) == 0 || r.Stopped))
+	return r.State == RevocationSuperseded || (r.State == RevocationCommitted && (len(r.Missing) == 0 || r.Stopped))
 }
 
 // AdmittedEverything is Admission.Admitted after an emergency stop of all servers.

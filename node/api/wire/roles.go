@@ -1,10 +1,6 @@
 package wire
 
-import (
-	"strings"
-
-	"github.com/sallyport-gateway/sallyport/node/identity/admins"
-)
+import "strings"
 
 // Role is an admin role. It determines which operations an admin token may use.
 //
@@ -31,7 +27,7 @@ const (
 const RoleBackup Role = "backup"
 
 // RoleTeam reads configuration like a viewer, and changes the resources of one Team. It has no rank among the other roles.
-const RoleTeam Role = admins.RoleTeam
+const RoleTeam Role = "team"
 
 // RoleText names a role, with its team if it has one.
 func RoleText(r Role, team string) string { return strings.TrimSpace(string(r) + " " + team) }

@@ -31,3 +31,15 @@ func Time(millis int64) time.Time {
 	}
 	return time.UnixMilli(millis).UTC()
 }
+
+// SomeOf joins the first names of a list that has total entries.
+func SomeOf(names []string, total int) string {
+	const most = 12
+	if total > most {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), total-most)
+	}
+	if last := len(names) - 1; last > 0 {
+		return strings.Join(names[:last], ", ") + " and " + names[last]
+	}
+	return strings.Join(names, "")
+}

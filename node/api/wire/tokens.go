@@ -92,3 +92,6 @@ type RotatedToken struct {
 	IssuedToken
 	Old Token `json:"old"`
 }
+
+// HashPrefix marks a token reference that is the hex SHA-256 of the token.
+const HashPrefix = "sha256:"

@@ -1,9 +1,6 @@
 package wire
 
-import (
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
-	"github.com/sallyport-gateway/sallyport/node/api/policytext"
-)
+import "github.com/sallyport-gateway/sallyport/node/api/policytext"
 
 // PathToolReport is the path of the report about one tool.
 const PathToolReport = "/v1/tools/report"
@@ -16,11 +13,11 @@ type ToolReport struct {
 	Stopped  bool   `json:"stopped,omitempty" doc:"All calls to the upstream are stopped."`
 	Pinned   bool   `json:"pinned,omitempty" doc:"The upstream has spec.pin."`
 
-	Definition *Tool                     `json:"definition,omitempty"`
-	Access     *permissions.AccessReport `json:"access,omitempty" doc:"One page of the agents and users who may call the tool."`
-	Usage      *Usage                    `json:"usage,omitempty" doc:"The last 30 days, by agent."`
-	Failures   *AuditList                `json:"failures,omitempty" doc:"The latest failed calls of the last 7 days."`
-	Gaps       ToolReportGaps            `json:"gaps,omitzero"`
+	Definition *Tool          `json:"definition,omitempty"`
+	Access     *AccessReport  `json:"access,omitempty" doc:"One page of the agents and users who may call the tool."`
+	Usage      *Usage         `json:"usage,omitempty" doc:"The last 30 days, by agent."`
+	Failures   *AuditList     `json:"failures,omitempty" doc:"The latest failed calls of the last 7 days."`
+	Gaps       ToolReportGaps `json:"gaps,omitzero"`
 }
 
 // ToolReportGaps says of each absent part of a ToolReport why it is unknown, or why the caller may not read it.

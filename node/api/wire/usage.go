@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/audit/usage"
 )
 
 // The paths of the cluster's usage totals, and of their spreadsheet.
@@ -51,7 +50,13 @@ func (u Usage) FormatCount(n uint64) string {
 }
 
 // UsageFilter holds the filters of a query, with the names that audit records have.
-type UsageFilter usage.Names
+type UsageFilter struct {
+	Agent    string `json:"agent,omitempty"`
+	Upstream string `json:"upstream,omitempty"`
+	Tool     string `json:"tool,omitempty"`
+	User     string `json:"user,omitempty"`
+	Group    string `json:"group,omitempty"` // a group of users, as IDP#NAME
+}
 
 // Unused is an upstream or a tool for which no allowed call was counted.
 type Unused struct {
@@ -84,9 +89,4 @@ type UsageGroup struct {
 }
 
 // UsagePeriods returns the names of the periods for which there are totals, the shortest first.
-func UsagePeriods() (names []string) {
-	for _, p := range usage.QueryPeriods() {
-		names = append(names, p.Name)
-	}
-	return names
-}
+func UsagePeriods() []string { return []string{"1h", "24h", "7d", "30d"} }

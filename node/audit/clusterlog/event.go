@@ -110,7 +110,8 @@ func orphaned(commit cluster.Commit) (records []audit.Record) {
 		}
 		for a := range view.AgentsOwnedBy(id) {
 			records = append(records, audit.Record{
-				Kind: auditrecord.KindRevocation, Agent: a.Name, User: a.Owner, Change: "orphan", Subject: "agent/" + a.Name, Reason: "its owner has left",
+				Kind: auditrecord.KindRevocation, Agent: a.Name, User: a.Owner, Change: "orphan", Subject: "agent/" + a.Name,
+				Reason: "its owner has left",
 			})
 		}
 	}

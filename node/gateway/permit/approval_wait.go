@@ -43,7 +43,8 @@ func (s approvalStep) await(ctx context.Context, id string) error {
 			status = approval.StatusOf(view, a, time.Now())
 			awaited = approval.Awaited(a)
 		}
-		if status != approval.Pending || wait.Err() != nil || (slices.Contains(awaited, policytext.ApproverUser) && s.req.ConfirmAction != "accept") {
+		if status != approval.Pending || wait.Err() != nil ||
+			(slices.Contains(awaited, policytext.ApproverUser) && s.req.ConfirmAction != "accept") {
 			break
 		}
 		if isFirst {
@@ -80,8 +81,9 @@ func (s approvalStep) stillPending(id, link string, awaited []string) error {
 	if earlier := s.visibleEarlierCall(); earlier != nil {
 		cause = " because of " + earlier.Describe()
 	}
-	e := forModel(pipeline.AwaitsApproval, mcp.CodeDenied, "The call has not been made yet: it needs "+policytext.DescribeApprovers(awaited)+cause+
-		", and approval is pending at "+link+" . Show that link to the user. Then repeat the same call with exactly the same arguments.")
+	e := forModel(pipeline.AwaitsApproval, mcp.CodeDenied,
+		"The call has not been made yet: it needs "+policytext.DescribeApprovers(awaited)+cause+
+			", and approval is pending at "+link+" . Show that link to the user. Then repeat the same call with exactly the same arguments.")
 	e.URL = link
 	// After an elicitation, a client would repeat the call without the state and the input that the upstream has asked for.
 	if m := s.req.Message; slices.Contains(awaited, policytext.ApproverUser) && s.req.ConfirmAction == "" && !m.HasState && !m.HasInput {

@@ -69,8 +69,8 @@ func TestAdminLoginCodeWorksOnlyOnceAndOnlyWithItsPKCEVerifier(t *testing.T) {
 	verifier := crypto.SecretString("verifier")
 	other := crypto.SecretString("other")
 	var s Confirmations
-	code, _ := s.ForRedirect(Challenge(verifier), Confirmation{Time: now})
-	late, _ := s.ForRedirect(Challenge(verifier), Confirmation{Time: now.Add(-confirmationLifetime - time.Second)})
+	code, _ := s.ForRedirect(crypto.PKCEChallenge(verifier), Confirmation{Time: now})
+	late, _ := s.ForRedirect(crypto.PKCEChallenge(verifier), Confirmation{Time: now.Add(-confirmationLifetime - time.Second)})
 	for _, c := range []struct {
 		name           string
 		verifier, code crypto.Secret

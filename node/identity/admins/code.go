@@ -2,11 +2,8 @@ package admins
 
 import (
 	"crypto/sha256"
-	"encoding/base64"
 	"math/big"
 	"strings"
-
-	"github.com/sallyport-gateway/sallyport/crypto"
 )
 
 // Paths of the admin sign-in, relative to the cluster's public URL.
@@ -22,12 +19,6 @@ const ConsoleCookie = "__Host-sallyport-console"
 
 // ConsoleTokenName is the name of the admin token that the console gets from a sign-in.
 const ConsoleTokenName = "console"
-
-// Challenge returns the S256 challenge of a PKCE verifier (RFC 7636 section 4.2).
-func Challenge(verifier crypto.Secret) string {
-	sum := sha256.Sum256(verifier.Expose())
-	return base64.RawURLEncoding.EncodeToString(sum[:])
-}
 
 const (
 	// alphabet holds the letters of the codes that users type. It has no vowels, so that codes spell no words. Its length is prime, so that

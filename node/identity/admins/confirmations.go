@@ -75,9 +75,9 @@ func (s *Confirmations) store(key [sha256.Size]byte, a Confirmation) error {
 
 // Take returns a confirmed admin sign-in and removes it, so that it can be used only once. code is empty in the device flow.
 func (s *Confirmations) Take(verifier, code crypto.Secret, now time.Time) (Confirmation, bool) {
-	key := redirectKey(Challenge(verifier), code)
+	key := redirectKey(crypto.PKCEChallenge(verifier), code)
 	if code.Empty() {
-		key = deviceKey(UserCode(Challenge(verifier)))
+		key = deviceKey(UserCode(crypto.PKCEChallenge(verifier)))
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

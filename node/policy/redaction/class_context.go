@@ -49,7 +49,8 @@ func isInBase64(text string, m match) bool {
 	if len(outside) < shortestOutside || len(run) < len(outside)+len(value) {
 		return false
 	}
-	return textscan.HasBothCases(value) || (countDigits(value) < tooManyForChance && textscan.HasDigit(outside) && textscan.ChangesCaseOften(outside))
+	return textscan.HasBothCases(value) ||
+		(countDigits(value) < tooManyForChance && textscan.HasDigit(outside) && textscan.ChangesCaseOften(outside))
 }
 
 // isInFraction reports whether a match begins with the decimal places of a number. A grouped one is more likely in a numbered list.

@@ -57,7 +57,8 @@ func skipCommon(text string, at int) int {
 			rest = rest[textscan.FirstFlagged(word&highBits):]
 		default:
 			rest = rest[textscan.WordSize:]
-			for len(rest) > blockSize && (textscan.WordAt(rest, 0)|textscan.WordAt(rest, 8)|textscan.WordAt(rest, 16)|textscan.WordAt(rest, 24))&highBits == 0 {
+			for len(rest) > blockSize &&
+				(textscan.WordAt(rest, 0)|textscan.WordAt(rest, 8)|textscan.WordAt(rest, 16)|textscan.WordAt(rest, 24))&highBits == 0 {
 				rest = rest[blockSize:]
 			}
 		}

@@ -177,7 +177,8 @@ func (kind secretKind) admits(name, value string) bool {
 
 // repeatsName reports whether a value is a label or a constant, as in ParamAPIKey = "api_key".
 func repeatsName(name, value string) bool {
-	return !isInCapitals(name) && textscan.DottedChars.Skip(value, 0) == len(value) && endsInWords(name, strings.ToLower(stripSeparators(value)))
+	return !isInCapitals(name) && textscan.DottedChars.Skip(value, 0) == len(value) &&
+		endsInWords(name, strings.ToLower(stripSeparators(value)))
 }
 
 // isInCapitals reports whether a name is written like that of an environment variable.

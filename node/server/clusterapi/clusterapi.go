@@ -11,6 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/node/api/backups"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/revoker"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -173,9 +174,9 @@ func (c *Cluster) RotateCA(ctx context.Context, force bool) (cluster.CAStep, err
 func (c *Cluster) CatchUp(ctx context.Context) error { return c.Node.CatchUpBriefly(ctx) }
 
 // Backups implements api.Cluster.
-func (c *Cluster) Backups() wire.Backups { return c.Node }
+func (c *Cluster) Backups() backups.Cluster { return c.Node }
 
 // Revoke implements api.Cluster.
-func (c *Cluster) Revoke(ctx context.Context, e wire.RevokeRequest) (wire.Ended, error) {
+func (c *Cluster) Revoke(ctx context.Context, e revoker.Request) (revoker.Ended, error) {
 	return c.Revoker.Revoke(ctx, e)
 }

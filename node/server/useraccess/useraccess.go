@@ -12,7 +12,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/revoker"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/audit/clusterlog"
 	"github.com/sallyport-gateway/sallyport/node/identity"
@@ -40,14 +39,14 @@ func (a Access) LastUses(ctx context.Context, user string) map[string]audit.Reco
 
 // End implements userpages.Access.
 func (a Access) End(ctx context.Context, user, token string) error {
-	return a.Revoker.RevokeAndWait(ctx, wire.RevokeRequest{
+	return a.Revoker.RevokeAndWait(ctx, revoker.Request{
 		Kind: raftfsm.RevokeToken, Subject: token, Reason: "ended by the user", By: "user " + user, Record: audit.Record{User: user},
 	})
 }
 
 // EndAll implements userpages.Access.
 func (a Access) EndAll(ctx context.Context, user string) error {
-	return a.Revoker.RevokeAndWait(ctx, wire.RevokeRequest{
+	return a.Revoker.RevokeAndWait(ctx, revoker.Request{
 		Kind: raftfsm.RevokeUser, Subject: user, Reason: "ended by the user", By: "user " + user, Record: audit.Record{User: user},
 	})
 }
@@ -66,7 +65,7 @@ func (a Access) SignOutConsole(r *http.Request, session *raftfsm.Session) error 
 		if t.RevokedIndex != 0 || t.User == "" || (!fromSession && t.Hash != inCookie) {
 			continue
 		}
-		err := a.Revoker.RevokeAndWait(r.Context(), wire.RevokeRequest{
+		err := a.Revoker.RevokeAndWait(r.Context(), revoker.Request{
 			Kind: raftfsm.RevokeToken, Subject: t.ID, SignOut: true, Reason: "signed out", By: "user " + session.User,
 			Record: audit.Record{User: session.User},
 		})
@@ -79,7 +78,7 @@ func (a Access) SignOutConsole(r *http.Request, session *raftfsm.Session) error 
 
 // Disconnect implements userpages.Access. The leader later revokes the tokens at their authorization server.
 func (a Access) Disconnect(ctx context.Context, user, name string) error {
-	return a.Revoker.RevokeAndWait(ctx, wire.RevokeRequest{
+	return a.Revoker.RevokeAndWait(ctx, revoker.Request{
 		Kind: raftfsm.RevokeCredential, Subject: raftfsm.CredentialID(name, raftfsm.UserSubject(user)),
 		Reason: "disconnected by the user", By: "user " + user,
 		Record: audit.Record{User: user, Change: "disconnect"},

@@ -236,9 +236,10 @@ func services() []entry {
 			Limits:               Limits{TokensPerUser: 5},
 		}},
 		{urlPattern{hosts: []string{"api.notion.com"}}, Profile{
-			Name:        "notion",
-			Sources:     []string{"https://developers.notion.com/docs/authorization", "https://developers.notion.com/reference/refresh-a-token"},
-			Reuse:       raftfsm.Reuse{Rule: raftfsm.ReuseStrict}, // each refresh returns a new refresh token, and whether the old one stays valid is undocumented
+			Name:    "notion",
+			Sources: []string{"https://developers.notion.com/docs/authorization", "https://developers.notion.com/reference/refresh-a-token"},
+			// each refresh returns a new refresh token, and whether the old one stays valid is undocumented
+			Reuse:       raftfsm.Reuse{Rule: raftfsm.ReuseStrict},
 			ClientAuth:  []raftfsm.ClientAuth{basic},
 			JSONRequest: true,
 		}},
@@ -292,9 +293,10 @@ func services() []entry {
 			ClientAuth: []raftfsm.ClientAuth{post},
 		}},
 		{urlPattern{hosts: []string{"app.asana.com"}}, Profile{
-			Name:                 "asana",
-			Sources:              []string{"https://developers.asana.com/docs/oauth"},
-			Reuse:                raftfsm.Reuse{Rule: raftfsm.ReuseStrict}, // assume single-use refresh tokens: only third parties report that they stay valid
+			Name:    "asana",
+			Sources: []string{"https://developers.asana.com/docs/oauth"},
+			// assume single-use refresh tokens: only third parties report that they stay valid
+			Reuse:                raftfsm.Reuse{Rule: raftfsm.ReuseStrict},
 			KeepsOldRefreshToken: true,
 		}},
 		{urlPattern{hosts: []string{"marketplace.stripe.com", "api.stripe.com"}}, Profile{

@@ -7,8 +7,8 @@ import (
 	"net/url"
 
 	"github.com/sallyport-gateway/sallyport/node/api/client"
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/spreadsheet"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // addAccess adds what an agent or user may use, or who may use an upstream. A failure is shown in place of the answer, so that the rest of
@@ -60,7 +60,7 @@ func matrixPage(q *request) error {
 }
 
 // granteeLink returns the page of an agent or user, narrowed to one upstream unless that is empty.
-func granteeLink(g permissions.Grantee, upstream string) string {
+func granteeLink(g wire.Grantee, upstream string) string {
 	if g.User != "" {
 		return link("users/show", "id", g.User, "only", upstream)
 	}

@@ -10,12 +10,12 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/web/once"
 )
 
 const (
-	sessionCookie = client.ConsoleCookie
+	sessionCookie = wire.ConsoleCookie
 	signInCookie  = "__Host-sallyport-console-signin"
 	noticeCookie  = "__Host-sallyport-console-notice"
 )

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/internal/timetext"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // Describe says in sentences what a resource does. It returns none for Cedar text, and for the kinds that have a page of their own.
@@ -136,7 +136,7 @@ func selectionAt(upstream string, r manifest.Rule) phrase {
 		return names
 	}
 	var parts []phrase
-	for _, s := range permissions.SelectionsOf(namesThere(r.Tools), namesThere(r.Prompts), namesThere(r.Resources)) {
+	for _, s := range wire.SelectionsOf(namesThere(r.Tools), namesThere(r.Prompts), namesThere(r.Resources)) {
 		part := say(s.Words)
 		if len(s.Names) > 0 {
 			part = part.then(" ", allOf(s.Names, named))

@@ -3,7 +3,6 @@ package adminconsole
 import (
 	"context"
 
-	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
@@ -14,7 +13,7 @@ type firstSteps struct{ Upstream, Provider, Agent, Policy string }
 // readFirstSteps returns nil unless the cluster is known to have allowed no call for as long as it keeps totals. A cluster in trouble
 // thus keeps its usual overview.
 func (q *request) readFirstSteps(ctx context.Context) *firstSteps {
-	month, err := q.api.Usage(ctx, client.UsageQuery{Period: "30d", By: "upstream", Limit: 1})
+	month, err := q.api.Usage(ctx, wire.UsageQuery{Period: "30d", By: "upstream", Limit: 1})
 	if err != nil || !isIdle(month) {
 		return nil
 	}

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
@@ -35,7 +34,7 @@ func problemsOf(err error) (problems []*formProblem) {
 		for _, p := range found {
 			add(p.Field(), p.Message)
 		}
-	} else if refused, ok := errors.AsType[*client.Error](err); ok {
+	} else if refused, ok := errors.AsType[*wire.Error](err); ok {
 		for _, d := range refused.Details {
 			_, path, _ := strings.Cut(d.Location, ".") // the location begins with body, query or path
 			add(path, d.Message)
@@ -59,7 +58,7 @@ func blameField(name string, err error) error {
 	if !isAboutValue || problemsOf(err) != nil {
 		return err
 	}
-	return &client.Error{Status: statusOf(err), Details: []client.Detail{{Location: "body." + name, Message: err.Error()}}}
+	return &wire.Error{Status: statusOf(err), Details: []wire.Detail{{Location: "body." + name, Message: err.Error()}}}
 }
 
 // blameCaller is blameField for a request that names a caller among other things. The API does not say which value it has refused, so this

@@ -12,7 +12,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
@@ -56,7 +55,7 @@ func giveToAgentPage(q *request) error {
 }
 
 // giveLink opens the form for a grant to any holder but a role.
-func giveLink(g *permissions.Grant) string {
+func giveLink(g *wire.Grant) string {
 	kind, name := g.Principal()
 	query := queryOf([]string{"name", g.Upstream, "kind", kind, kind, name, "tools", "chosen", "pattern", strings.Join(g.Tools, ", ")})
 	if g.PromptsAndResources {
@@ -125,9 +124,9 @@ func (q *request) accessChanged(next string, answer wire.AccessAnswer) error {
 	return q.done(next, answer.Preview.Summary+" You can undo this under History.", append(answer.Preview.Caveats, answer.AllWarnings()...)...)
 }
 
-func (q *request) enteredGrant() (permissions.Grant, error) {
+func (q *request) enteredGrant() (wire.Grant, error) {
 	holder, isChosen := q.chosenHolder()
-	g := permissions.Grant{
+	g := wire.Grant{
 		Holder: holder, Upstream: q.Value("name"), Tools: []string{"*"}, Until: q.Value("until"), ApproverGroup: q.Value("approvers"),
 		PromptsAndResources: q.Value("tools") == "everything", LiftException: q.Value("lift") != "",
 		ReadOnly: q.Value("tools") == "read-only",

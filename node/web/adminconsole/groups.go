@@ -7,7 +7,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/internal/textfile"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/api/references"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
@@ -31,7 +30,7 @@ func groupsPage(q *request) error {
 
 // groupRuleRow is a rule on the page of a group.
 type groupRuleRow struct {
-	references.GroupRule
+	wire.GroupRule
 	Resource wire.ResourceName
 	Sentence phrase
 	// Upstreams are those to which the rule gives access by name.
@@ -39,7 +38,7 @@ type groupRuleRow struct {
 }
 
 // describeGroupRule words an enforced allow rule as the page of policies does. Any other rule keeps the API's summary.
-func (q *request) describeGroupRule(rule references.GroupRule) groupRuleRow {
+func (q *request) describeGroupRule(rule wire.GroupRule) groupRuleRow {
 	row := groupRuleRow{GroupRule: rule, Resource: wire.ResourceName{Kind: rule.Kind, Name: rule.Name}}
 	row.Sentence = say(textfile.Visible(rule.Summary)).sentence()
 	if rule.Kind != manifest.KindPolicy {

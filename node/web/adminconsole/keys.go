@@ -1,6 +1,10 @@
 package adminconsole
 
-import "io"
+import (
+	"io"
+
+	"github.com/sallyport-gateway/sallyport/node/api/backups"
+)
 
 func keysPage(q *request) error {
 	status, err := q.api.KeyStatus(q.ctx)
@@ -21,7 +25,7 @@ func rotateCA(q *request) error {
 
 func saveBackup(q *request) error {
 	return q.download("backup.tar.gz", "application/gzip", func(w io.Writer) error {
-		_, err := q.api.SaveBackup(q.ctx, w)
+		_, err := q.api.SaveBackup(q.ctx, w, backups.Verify)
 		return err
 	})
 }

@@ -6,11 +6,11 @@ import (
 	"slices"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // overridesOf reads which limits and end dates of the policies wider permits defeat, by policy.
-func (q *request) overridesOf(policies ...*manifest.Policy) (map[string][]permissions.Override, error) {
+func (q *request) overridesOf(policies ...*manifest.Policy) (map[string][]wire.Override, error) {
 	var names []string
 	for _, p := range policies {
 		if slices.ContainsFunc(p.Spec.Allow, func(r manifest.Rule) bool { return len(r.Arguments)+len(r.Claims) > 0 || r.Until != "" }) {
@@ -21,7 +21,7 @@ func (q *request) overridesOf(policies ...*manifest.Policy) (map[string][]permis
 		return nil, nil
 	}
 	list, err := q.api.Overrides(q.ctx, names...)
-	byPolicy := map[string][]permissions.Override{}
+	byPolicy := map[string][]wire.Override{}
 	for _, o := range list {
 		byPolicy[o.Policy] = append(byPolicy[o.Policy], o)
 	}
@@ -30,14 +30,14 @@ func (q *request) overridesOf(policies ...*manifest.Policy) (map[string][]permis
 
 // ExceptionForLimits returns the link to a form that has a policy's defeated limits as deny rules. It is "" if there are none, or if the
 // reader could not send the form.
-func (q *request) ExceptionForLimits(r manifest.Resource, overrides []permissions.Override) string {
+func (q *request) ExceptionForLimits(r manifest.Resource, overrides []wire.Override) string {
 	p, isPolicy := r.(*manifest.Policy)
 	if !isPolicy || q.team != nil {
 		return ""
 	}
 	var rules []manifest.Rule
 	for n, rule := range p.Spec.Allow {
-		isDefeated := slices.ContainsFunc(overrides, func(o permissions.Override) bool { return o.Rule == n && o.IsOfLimits() })
+		isDefeated := slices.ContainsFunc(overrides, func(o wire.Override) bool { return o.Rule == n && o.IsOfLimits() })
 		if isDefeated && !hasAlternative(p.Spec.Allow, n) {
 			exception := manifest.Rule{
 				Agents: rule.Agents, Roles: rule.Roles, Groups: rule.Groups, Users: rule.Users, EveryoneAt: rule.EveryoneAt,
@@ -75,7 +75,7 @@ func hasAlternative(rules []manifest.Rule, n int) bool {
 
 // ExceptionInsteadOf is ExceptionForLimits for a policy that is not applied yet, and that following the link discards. A policy with an
 // approval or other rules must be applied first, because the exception would lack those.
-func (q *request) ExceptionInsteadOf(r manifest.Resource, overrides []permissions.Override) string {
+func (q *request) ExceptionInsteadOf(r manifest.Resource, overrides []wire.Override) string {
 	if p, ok := r.(*manifest.Policy); !ok || len(p.Spec.Allow) != 1 || p.Spec.Allow[0].Approval != nil {
 		return ""
 	}

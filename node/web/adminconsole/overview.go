@@ -24,7 +24,7 @@ func overviewPage(q *request) error {
 	var examined wire.Health
 	var denials, failures wire.AuditList
 	var usageErr, risksErr, denialsErr, failuresErr error
-	usage := usageView{Query: client.UsageQuery{Period: "1h", By: "upstream"}}
+	usage := usageView{Query: wire.UsageQuery{Period: "1h", By: "upstream"}}
 	asking.Go(func() { usage.Usage, usageErr = q.api.Usage(ctx, usage.Query) })
 	asking.Go(func() { examined, risksErr = q.api.Health(ctx) })
 	if since := time.Now().Add(-time.Hour); q.WhyNotAllRecords() == "" {

@@ -119,8 +119,8 @@ func (q *request) put(p proposal, dryRun bool) (client.Applied, error) {
 	}
 	subject := kindTitle(q.kind) + " " + p.Resource.Head().Metadata.Name
 	if p.ETag == "" {
-		taken := client.Detail{Location: "body.metadata.name", Message: subject + " exists already. Edit it, or choose another name."}
-		return applied, &client.Error{Status: http.StatusPreconditionFailed, Details: []client.Detail{taken}}
+		taken := wire.Detail{Location: "body.metadata.name", Message: subject + " exists already. Edit it, or choose another name."}
+		return applied, &wire.Error{Status: http.StatusPreconditionFailed, Details: []wire.Detail{taken}}
 	}
 	return applied, refuse(http.StatusPreconditionFailed,
 		subject+" was changed meanwhile, so nothing was written. Send the form again to see that change.")

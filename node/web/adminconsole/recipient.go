@@ -6,7 +6,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // chooser is the input for one kind of recipient. Its choices match what has been typed so far, and console.js renews them.
@@ -42,7 +42,7 @@ func (q *request) recipientForm() (f recipientForm, err error) {
 }
 
 // chosenHolder reads a link, which has only one holder, or a form, which also sends the inputs of the kinds that are not chosen.
-func (q *request) chosenHolder() (h permissions.Holder, isChosen bool) {
+func (q *request) chosenHolder() (h wire.Holder, isChosen bool) {
 	for kind, field := range fieldsOfHolder(&h) {
 		if cmp.Or(q.Value("kind"), kind) == kind {
 			*field = q.Value(kind)
@@ -51,10 +51,10 @@ func (q *request) chosenHolder() (h permissions.Holder, isChosen bool) {
 	if h.Group != "" {
 		h.Group = q.r.Form.Get("group") // spaces can belong to the name
 	}
-	return h, h != permissions.Holder{}
+	return h, h != wire.Holder{}
 }
 
-func fieldsOfHolder(h *permissions.Holder) map[string]*string {
+func fieldsOfHolder(h *wire.Holder) map[string]*string {
 	return map[string]*string{"agent": &h.Agent, "user": &h.User, "group": &h.Group, "role": &h.Role, "provider": &h.EveryoneAt}
 }
 

@@ -4,12 +4,11 @@ import (
 	"cmp"
 	"net/http"
 
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func (q *request) enteredWithdrawal() (w wire.WithdrawalRequest, isComplete bool) {
-	w.Withdrawal = permissions.Withdrawal{
+	w.Withdrawal = wire.Withdrawal{
 		Upstream: q.Value("upstream"), Tool: q.r.Form.Get("tool"), Policy: q.Value("policy"), Rule: q.Value("rule"),
 		AllowUnknown: q.Value("unknown") != "", Exception: q.Value("exception") != "",
 	}
@@ -42,7 +41,7 @@ func removeAccessPage(q *request) (err error) {
 	return q.render("withdraw", title, d)
 }
 
-func removalCommand(w permissions.Withdrawal) string {
+func removalCommand(w wire.Withdrawal) string {
 	target := w.Upstream
 	if w.Tool != "" {
 		target = w.Target()

@@ -179,14 +179,14 @@ func (q *request) report(err error) {
 	}
 }
 
-func refuse(status int, text string) error { return &client.Error{Status: status, Detail: text} }
+func refuse(status int, text string) error { return &wire.Error{Status: status, Detail: text} }
 
 func invalid(format string, args ...any) error {
 	return refuse(http.StatusUnprocessableEntity, fmt.Sprintf(format, args...))
 }
 
 func statusOf(err error) int {
-	if refused, ok := errors.AsType[*client.Error](err); ok {
+	if refused, ok := errors.AsType[*wire.Error](err); ok {
 		return refused.Status
 	}
 	if _, ok := errors.AsType[manifest.Problems](err); ok {

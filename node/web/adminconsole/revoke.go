@@ -3,6 +3,7 @@ package adminconsole
 import (
 	"net/http"
 
+	"github.com/sallyport-gateway/sallyport/node/api/tokenref"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
@@ -10,7 +11,7 @@ import (
 // request waits for the result instead. So does one by a token's value, which may be the session's, and one for several tokens.
 func revoke(q *request) error {
 	kind, id := q.Value("kind"), q.Value("id")
-	withIssued, isValue := q.Value("withIssued") != "", kind == "token" && wire.ContainsToken(id)
+	withIssued, isValue := q.Value("withIssued") != "", kind == "token" && tokenref.ContainsToken(id)
 	own := (kind == "token" && id == q.Self.Token) || (kind == "user" && id == q.Self.User)
 	suspend := q.Value("suspend")
 	waits := own || isValue || withIssued

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // resumeSignIn loads the state of a sign-in in progress from its cookie. The sign-in pages use it because there is no session yet.
@@ -65,7 +66,7 @@ func signInByRedirect(q *request) error {
 func (q *request) redeem(code crypto.Secret) error {
 	attempt := q.cookie(signInCookie)
 	verifier := crypto.SecretString(attempt.Get("verifier"))
-	issued, err := q.api.FinishLogin(q.ctx, verifier, code, client.ConsoleTokenName, attempt.Get("team"))
+	issued, err := q.api.FinishLogin(q.ctx, verifier, code, wire.ConsoleTokenName, attempt.Get("team"))
 	if err != nil {
 		return err
 	}

@@ -3,14 +3,13 @@ package adminconsole
 import (
 	"net/http"
 
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func (q *request) enteredSwitch() wire.SwitchRequest {
-	s := permissions.ToolSwitch{Upstream: q.Value("upstream"), Tool: q.r.Form.Get("tool"), State: permissions.SwitchOff}
-	if q.Value("to") == permissions.SwitchOn {
-		s.State = permissions.SwitchOn
+	s := wire.ToolSwitch{Upstream: q.Value("upstream"), Tool: q.r.Form.Get("tool"), State: wire.SwitchOff}
+	if q.Value("to") == wire.SwitchOn {
+		s.State = wire.SwitchOn
 	}
 	return wire.SwitchRequest{ToolSwitch: s}
 }

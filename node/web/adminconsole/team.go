@@ -8,7 +8,6 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
@@ -118,7 +117,7 @@ func (q *request) isOwn(k manifest.Kind, name string) bool {
 func (q *request) canGiveAccess(p url.Values) bool {
 	upstream, agent := p.Get("name"), p.Get("agent")
 	policy := upstream + "-access"
-	policy = permissions.TeamPrefix(new(q.team.Record()), manifest.KindPolicy, policy) + policy
+	policy = manifest.TeamPrefix(new(q.team.Record()), manifest.KindPolicy, policy) + policy
 	return (upstream == "" || q.team.Owns(manifest.KindUpstream, upstream)) && (agent == "" || q.mayNameAgent(agent)) &&
 		q.team.Owns(manifest.KindPolicy, policy)
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/textfile"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // toolPage shows the same report as `sallyport describe tool`.
@@ -22,7 +23,7 @@ func toolPage(q *request) error {
 	}
 	d := data{"Report": r, "Access": r.Access}
 	if r.Usage != nil {
-		d["Usage"] = usageView{Usage: *r.Usage, Query: client.UsageQuery{Period: "30d", Upstream: r.Upstream, Tool: r.Name, By: "agent"}}
+		d["Usage"] = usageView{Usage: *r.Usage, Query: wire.UsageQuery{Period: "30d", Upstream: r.Upstream, Tool: r.Name, By: "agent"}}
 	}
 	if r.Failures != nil {
 		slices.Reverse(r.Failures.Records)

@@ -11,7 +11,6 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
@@ -24,7 +23,7 @@ type ruleTable struct {
 }
 
 type ruleRow struct {
-	*permissions.AccessRule
+	*wire.AccessRule
 	Who holder
 	// Members are the first groups and agents of a role, and a count of the others.
 	Members []holder
@@ -78,7 +77,7 @@ func (q *request) rulesAt(upstream string) (t ruleTable, err error) {
 		case "user":
 			row.Who = holder{Name: name, Detail: "person"}
 			if r.UserName != "" {
-				row.Who = holder{Name: r.UserName, Detail: "person", Link: granteeLink(permissions.Grantee{User: name}, upstream)}
+				row.Who = holder{Name: r.UserName, Detail: "person", Link: granteeLink(wire.Grantee{User: name}, upstream)}
 			}
 		case "role":
 			row.Who, row.Members = holder{Name: name, Detail: "role"}, q.roleMembers(rules.Roles[name], groups, upstream)
@@ -97,16 +96,16 @@ func (q *request) rulesAt(upstream string) (t ruleTable, err error) {
 	return t, nil
 }
 
-func (q *request) linksToEnd(r *permissions.AccessRule, upstream string) (remove, lift string) {
+func (q *request) linksToEnd(r *wire.AccessRule, upstream string) (remove, lift string) {
 	switch kind, name := r.Principal(); {
 	case r.Cedar != "" || r.ByWildcard || r.After != nil || len(r.Unless)+len(r.UnlessClaims) > 0:
 	case r.IsPermit():
 		remove = q.OfferedForm("access/withdraw", "upstream", upstream, kind, name, "policy", r.Policy, "rule", r.Digest)
 	case r.IsSwitch:
-		lift = q.OfferedForm("tools/switch", "upstream", upstream, "tool", r.Tools[0], "to", permissions.SwitchOn)
+		lift = q.OfferedForm("tools/switch", "upstream", upstream, "tool", r.Tools[0], "to", wire.SwitchOn)
 	case kind == "" || kind == "role": // the form cannot name these
 	case q.team == nil && !r.HasEnded && len(r.Tools) > 0 && q.Why("POST upstreams/give") == "":
-		g := permissions.Grant{Upstream: upstream, Tools: r.Tools, PromptsAndResources: slices.Contains(r.Prompts, "*"), LiftException: true}
+		g := wire.Grant{Upstream: upstream, Tools: r.Tools, PromptsAndResources: slices.Contains(r.Prompts, "*"), LiftException: true}
 		*fieldsOfHolder(&g.Holder)[kind] = name
 		lift = giveLink(&g)
 	}
@@ -114,7 +113,7 @@ func (q *request) linksToEnd(r *permissions.AccessRule, upstream string) (remove
 }
 
 // groupsByRuleName reads the groups only if the rules name any, because counting claimed groups reads every user.
-func (q *request) groupsByRuleName(rules permissions.AccessRules) (map[string]*wire.Group, error) {
+func (q *request) groupsByRuleName(rules wire.AccessRules) (map[string]*wire.Group, error) {
 	if len(rules.Groups()) == 0 {
 		return nil, nil
 	}
@@ -142,10 +141,10 @@ func (q *request) groupHolder(id string, g *wire.Group) holder {
 }
 
 func agentHolder(name, upstream string) holder {
-	return holder{Name: name, Detail: "agent", Link: granteeLink(permissions.Grantee{Agent: name}, upstream)}
+	return holder{Name: name, Detail: "agent", Link: granteeLink(wire.Grantee{Agent: name}, upstream)}
 }
 
-func (q *request) roleMembers(role permissions.RoleMembers, groups map[string]*wire.Group, upstream string) (members []holder) {
+func (q *request) roleMembers(role wire.RoleMembers, groups map[string]*wire.Group, upstream string) (members []holder) {
 	const most = 6
 	for _, id := range role.Groups {
 		members = append(members, q.groupHolder(id, groups[id]))
@@ -173,7 +172,7 @@ func headcount(n int) string {
 }
 
 // Items describes what a rule permits or denies.
-func (r ruleRow) Items() string { return permissions.DescribeItems(r.Tools, r.Prompts, r.Resources) }
+func (r ruleRow) Items() string { return wire.DescribeItems(r.Tools, r.Prompts, r.Resources) }
 
 // Terms lists the conditions of the rule. The policy's own page has their values.
 func (r ruleRow) Terms() (terms []string) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // recentUse holds the calls of each upstream in each period of the usage totals.
@@ -21,7 +22,7 @@ func (q *request) readRecentUse() (use recentUse, err error) {
 	var asking task.WaitGroup
 	for i, period := range []string{"1h", "24h", "7d", "30d"} {
 		v := views[i]
-		v.Query = client.UsageQuery{Period: period, By: "upstream"}
+		v.Query = wire.UsageQuery{Period: period, By: "upstream"}
 		asking.Go(func() { v.Usage, errs[i] = q.api.Usage(ctx, v.Query) })
 	}
 	asking.Wait()

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/task"
-	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
@@ -59,7 +58,7 @@ func (r usageRow) Figure(figure string, count uint64) linkedFigure {
 // usageView is the result of a usage query, for display.
 type usageView struct {
 	wire.Usage
-	Query client.UsageQuery
+	Query wire.UsageQuery
 	// Refusal says why the caller may not see a table of people, and Problem why it could not be read.
 	Refusal, Problem string
 }
@@ -146,8 +145,8 @@ func nodesByReason(missing map[string]string) map[string]string {
 const fewUsageRows, manyUsageRows = 10, 500
 
 // usageQuery parses the filters that the pages of usage share.
-func (q *request) usageQuery(defaultPeriod string) (client.UsageQuery, error) {
-	query := client.UsageQuery{
+func (q *request) usageQuery(defaultPeriod string) (wire.UsageQuery, error) {
+	query := wire.UsageQuery{
 		Period: cmp.Or(q.Value("period"), defaultPeriod), Agent: q.Value("agent"), Upstream: q.Value("upstream"), Tool: q.Value("tool"),
 		User: q.Value("user"), Group: q.Value("group"), Limit: fewUsageRows,
 	}
@@ -205,7 +204,7 @@ func usagePage(q *request) error {
 }
 
 // whyNotUsage returns the reason that the reader may not see a table of people, or "". Asking would leave a denial in the audit log.
-func (q *request) whyNotUsage(query client.UsageQuery) string {
+func (q *request) whyNotUsage(query wire.UsageQuery) string {
 	why := q.WhyNotAllRecords()
 	mayReadCalls := q.Offered("audit", "agent", query.Agent, "upstream", query.Upstream) != ""
 	needsSearch := (query.By == "user" && query.Tool != "") || (query.By == "tool" && query.User != "")

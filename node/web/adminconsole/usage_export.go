@@ -6,7 +6,6 @@ import (
 	"io"
 	"net/http"
 
-	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/spreadsheet"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
@@ -31,9 +30,9 @@ func exportUsage(q *request) error {
 type visibleUsage struct{ q *request }
 
 // Usage implements client.UsageSource.
-func (v visibleUsage) Usage(ctx context.Context, query client.UsageQuery) (wire.Usage, error) {
+func (v visibleUsage) Usage(ctx context.Context, query wire.UsageQuery) (wire.Usage, error) {
 	if why := v.q.whyNotUsage(query); why != "" {
-		return wire.Usage{}, &client.Error{Status: http.StatusForbidden, Detail: why}
+		return wire.Usage{}, &wire.Error{Status: http.StatusForbidden, Detail: why}
 	}
 	return v.q.api.Usage(ctx, query)
 }

@@ -5,13 +5,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func TestUsageChartHasAxesAndLinksToAuditRecords(t *testing.T) {
-	v := usageView{Query: client.UsageQuery{Agent: "a"}, Usage: wire.Usage{
+	v := usageView{Query: wire.UsageQuery{Agent: "a"}, Usage: wire.Usage{
 		Since: time.Date(2026, 12, 1, 9, 0, 0, 0, time.UTC), Step: manifest.Duration(time.Hour),
 		Series: []wire.UsageFigures{{}, {Failed: 1500}},
 	}}
@@ -28,7 +27,7 @@ func TestUsageChartHasAxesAndLinksToAuditRecords(t *testing.T) {
 }
 
 func TestUsagePageLinksToAuditRecordsForGroupMembersButNotForTheGroup(t *testing.T) {
-	v := usageView{Query: client.UsageQuery{Group: "corp#staff"}}
+	v := usageView{Query: wire.UsageQuery{Group: "corp#staff"}}
 	if got := v.Whole().Records("calls"); got != "" {
 		t.Errorf("a group's calls lead to %s, want no link", got)
 	}

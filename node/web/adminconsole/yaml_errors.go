@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // line is one line of a YAML document, with the errors to show beside it.
@@ -18,7 +18,7 @@ type line struct {
 
 // asProblems converts the details of an API error to manifest.Problems, which can be located in a document. Other errors are unchanged.
 func asProblems(err error) error {
-	refused, ok := errors.AsType[*client.Error](err)
+	refused, ok := errors.AsType[*wire.Error](err)
 	if !ok || len(refused.Details) == 0 {
 		return err
 	}

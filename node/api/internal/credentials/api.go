@@ -20,7 +20,7 @@ type API struct {
 	Data      route.DataSealer
 	Refresher Refresher
 	Discover  func(context.Context, *raftfsm.Upstream, upstream.PreviewCredential) (upstream.Preview, error)
-	ListTools func(ctx context.Context, upstream, token string) ([]wire.ListedTool, error)
+	ListTools func(ctx context.Context, upstream, token string) ([]ListedTool, error)
 }
 
 // Register adds the operations.

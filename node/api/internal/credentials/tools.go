@@ -35,7 +35,7 @@ func explainListFailure(v raftfsm.View, p route.Principal, u *raftfsm.Upstream, 
 
 // describeListFailure tells an administrator no more about a failed list than its audit record would.
 func describeListFailure(p route.Principal, err error) string {
-	refused, ok := errors.AsType[*wire.RefusedListError](err)
+	refused, ok := errors.AsType[*RefusedListError](err)
 	switch {
 	case !ok, auditrecord.RepeatsStatus(refused.Refusal, err.Error()):
 		return err.Error()
@@ -126,7 +126,7 @@ func (a *API) serveAskTools(ctx context.Context, in *askInput) (*wire.List[wire.
 		out.Items = append(out.Items, tool)
 	}
 	for t := range view.Tools(in.Name) { // add the unapproved tools, which a pin or a review hides from the list
-		if a.needsApproval(t) && !slices.ContainsFunc(listed, func(l wire.ListedTool) bool { return l.Name == t.Name }) {
+		if a.needsApproval(t) && !slices.ContainsFunc(listed, func(l ListedTool) bool { return l.Name == t.Name }) {
 			tool := newTool(t, a.holdsOf(t))
 			tool.Description = t.Description
 			out.Items = append(out.Items, tool)

@@ -18,7 +18,7 @@ import (
 )
 
 // FindParty looks up the holder that an administrator has typed.
-func FindParty(ctx context.Context, v raftfsm.View, h permissions.Holder) (_ permissions.Party, err error) {
+func FindParty(ctx context.Context, v raftfsm.View, h wire.Holder) (_ permissions.Party, err error) {
 	switch kind, name := h.Principal(); kind {
 	case "user":
 		h.User, err = findRuleUser(ctx, v, name)
@@ -42,7 +42,7 @@ func FindParty(ctx context.Context, v raftfsm.View, h permissions.Holder) (_ per
 }
 
 // PartyOf describes a holder exactly as a rule names it. The holder need not exist.
-func PartyOf(ctx context.Context, v raftfsm.View, h permissions.Holder) (permissions.Party, error) {
+func PartyOf(ctx context.Context, v raftfsm.View, h wire.Holder) (permissions.Party, error) {
 	kind, name := h.Principal()
 	p := permissions.Party{Holder: h, Slug: name, Description: "the " + kind + " " + name}
 	switch kind {

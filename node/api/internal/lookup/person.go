@@ -75,7 +75,7 @@ func PreferCallingID(ctx context.Context, v raftfsm.View, text string) string {
 
 // FindRestrictedParty is FindParty for removing access and for lifting an exception. Neither adds a permit, so it is enough that the
 // directory vouches for a person's name.
-func FindRestrictedParty(ctx context.Context, v raftfsm.View, h permissions.Holder) (permissions.Party, error) {
+func FindRestrictedParty(ctx context.Context, v raftfsm.View, h wire.Holder) (permissions.Party, error) {
 	p, ok := findPerson(ctx, v, h.User)
 	if !ok || p.isVerified() {
 		return FindParty(ctx, v, h)

@@ -10,6 +10,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/tokenref"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -58,7 +59,7 @@ func LiveTokens(v raftfsm.View, agent string, now time.Time) (count int, text st
 
 // ResolveTokens resolves a token reference to the ids of all matching tokens and OAuth authorizations.
 func ResolveTokens(v raftfsm.View, reference string) (ids []string, err error) {
-	if wire.BeginsLikeToken(reference) || wire.ContainsToken(reference) {
+	if tokenref.BeginsLikeToken(reference) || tokenref.ContainsToken(reference) {
 		return nil, huma.Error422UnprocessableEntity(
 			"do not send the token itself: give its id, its name, or " + wire.HashPrefix + " followed by its SHA-256 in hex",
 		)

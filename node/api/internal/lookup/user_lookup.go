@@ -11,7 +11,6 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -208,7 +207,7 @@ func RevokedUser(v raftfsm.View, id string) (ended, warning string) {
 }
 
 // ResolveGrantee checks that a grantee exists, and replaces a user's email address or login with their id.
-func ResolveGrantee(v raftfsm.View, g *permissions.Grantee) (err error) {
+func ResolveGrantee(v raftfsm.View, g *wire.Grantee) (err error) {
 	g.User, err = resolveUser(v, g.User)
 	if err != nil {
 		return err

@@ -9,6 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/backups"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/resources"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -31,7 +32,7 @@ type Membership interface {
 	Keyrings() []keyrings.KeyringStatus
 	RotateKeys(ctx context.Context, names []string) error
 	RotateCA(ctx context.Context, force bool) (cluster.CAStep, error)
-	Backups() wire.Backups
+	Backups() backups.Cluster
 }
 
 // API serves the operations on the cluster.

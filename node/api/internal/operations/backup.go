@@ -16,6 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/backup"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/format"
+	"github.com/sallyport-gateway/sallyport/node/api/convert"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -104,7 +105,7 @@ func (a *API) restore(ctx context.Context, in *restoreInput) (out wire.Restored,
 		return out, a.backupProblem(ctx, err)
 	}
 	out = wire.Restored{
-		Archive: got.Archive, Index: got.Index, Incarnation: got.Incarnation, Records: got.Records,
+		Archive: convert.BackupMeta(got.Archive), Index: got.Index, Incarnation: got.Incarnation, Records: wire.Records(got.Records),
 		GatewayTokensRefused: got.GatewayTokensRefused, AdminTokensRefused: got.AdminTokensRefused,
 		CredentialsRevoked: nonNil(got.CredentialsRevoked), CredentialsEmpty: nonNil(got.CredentialsEmpty), Lost: nonNil(got.Lost),
 		RolesLeftOut: nonNil(got.RolesLeftOut), Accounts: out.Accounts, Unconfirmed: out.Unconfirmed, AssertionVerifiers: out.AssertionVerifiers,

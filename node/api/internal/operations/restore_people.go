@@ -8,6 +8,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/convert"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity"
@@ -30,7 +31,7 @@ func (a *API) serveTryRefreshTokens(ctx context.Context, in *trialsInput) (*wire
 
 func (a *API) tryRefreshTokens(ctx context.Context, isDryRun bool) ([]wire.AccountSurvival, error) {
 	v := a.Store.Read()
-	accounts := upstream.CountSurvival(v)
+	accounts := convert.Survival(upstream.CountSurvival(v))
 	triable := 0
 	for _, n := range accounts {
 		triable += n.Triable
@@ -51,15 +52,16 @@ func (a *API) tryRefreshTokens(ctx context.Context, isDryRun bool) ([]wire.Accou
 	if _, err := a.Commit(ctx, c, command); err != nil {
 		return nil, err
 	}
-	return upstream.CountSurvival(a.Store.Read()), nil
+	return convert.Survival(upstream.CountSurvival(a.Store.Read())), nil
 }
 
 // countPeople returns what a restore does to accounts and leavers.
-func countPeople(before, archive, after raftfsm.View, now time.Time) ([]wire.AccountSurvival, []identity.UnconfirmedUsers) {
-	return upstream.CountSurvival(after, before, archive), identity.CountUnconfirmed(after, now, func(u *raftfsm.User) bool {
+func countPeople(before, archive, after raftfsm.View, now time.Time) ([]wire.AccountSurvival, []wire.UnconfirmedUsers) {
+	unconfirmed := identity.CountUnconfirmed(after, now, func(u *raftfsm.User) bool {
 		_, wasKnown := before.User(u.ID) // without raftfsm.FeatureUnconfirmedUsers, the state does not mark restored users
 		return !wasKnown || after.IsUnconfirmed(u)
 	})
+	return convert.Survival(upstream.CountSurvival(after, before, archive)), convert.Unconfirmed(unconfirmed)
 }
 
 // disasterRisks returns what a restore, a rollback or a recovery has left to do.
@@ -69,7 +71,8 @@ func disasterRisks(v raftfsm.View, now time.Time) []wire.Risk {
 	}
 	since := now.Add(-disasterHorizon).UnixMilli()
 	var risks []wire.Risk
-	for _, n := range identity.CountUnconfirmed(v, now, func(u *raftfsm.User) bool { return u.RestoreTime > since && v.IsUnconfirmed(u) }) {
+	isRecent := func(u *raftfsm.User) bool { return u.RestoreTime > since && v.IsUnconfirmed(u) }
+	for _, n := range convert.Unconfirmed(identity.CountUnconfirmed(v, now, isRecent)) {
 		risks = append(risks, wire.Risk{
 			Kind: "leavers", Subject: "identityprovider/" + n.Provider, Message: wire.DescribeUnconfirmed(n), Remedy: wire.LeaverRemedy,
 		})
@@ -78,7 +81,7 @@ func disasterRisks(v raftfsm.View, now time.Time) []wire.Risk {
 	if !v.Has(raftfsm.FeatureRefreshTrial) {
 		remedy = "Tell these users, or finish the upgrade on every node: only then can an owner have each token tried once."
 	}
-	for _, n := range upstream.CountSurvival(v) {
+	for _, n := range convert.Survival(upstream.CountSurvival(v)) {
 		if n.Triable == 0 || !hasRecentlyWithheld(v, n.Upstream, since) {
 			continue
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit/usage"
 )
 
@@ -45,14 +46,14 @@ const (
 	onlyAgentsCompared = "the matrix compares only agents' permits with their calls."
 )
 
-func (a *API) serveGetAccess(ctx context.Context, in *accessInput) (*permissions.AccessReport, error) {
+func (a *API) serveGetAccess(ctx context.Context, in *accessInput) (*wire.AccessReport, error) {
 	inspector := a.inspector()
 	page := permissions.Page{After: in.After, Limit: in.Limit}
-	grantee := permissions.Grantee{Agent: in.Agent, User: lookup.PreferCallingID(ctx, inspector.View, in.User)}
+	grantee := wire.Grantee{Agent: in.Agent, User: lookup.PreferCallingID(ctx, inspector.View, in.User)}
 	switch {
 	case in.User != "" && !route.MaySeeUsers(ctx):
 		return nil, huma.Error403Forbidden(usersNeedSecurity)
-	case in.Upstream == "" || grantee != permissions.Grantee{}:
+	case in.Upstream == "" || grantee != wire.Grantee{}:
 		if err := lookup.ResolveGrantee(inspector.View, &grantee); err != nil {
 			return nil, err
 		}
@@ -75,7 +76,7 @@ func noteOnUsers(ctx context.Context) string {
 	return "Users are left out: " + usersNeedSecurity + "."
 }
 
-func (a *API) serveGetAccessMatrix(ctx context.Context, in *matrixInput) (*permissions.AccessMatrix, error) {
+func (a *API) serveGetAccessMatrix(ctx context.Context, in *matrixInput) (*wire.AccessMatrix, error) {
 	q := permissions.MatrixQuery{
 		OfUsers: in.Of == "users", Search: in.Search, Upstream: in.Upstream, OnlyUnused: in.Unused, IsSparse: in.Sparse,
 		Rows: permissions.Page{After: in.After, Limit: in.Limit}, Columns: permissions.Page{After: in.AfterUpstream, Limit: in.Columns},

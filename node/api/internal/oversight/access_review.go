@@ -10,7 +10,6 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit/usage"
 	"github.com/sallyport-gateway/sallyport/node/identity"
@@ -33,13 +32,13 @@ func (a *API) serveListReach(ctx context.Context, in *reachInput) (*wire.List[wi
 			addPerson(r, v, u, inspector.Now)
 			addTokenUse(r, v.GatewayTokensFor(u.ID))
 			if !v.StandingOf(u).IsBlocked {
-				r.Upstreams = reach.Upstreams(permissions.Grantee{User: u.ID})
+				r.Upstreams = reach.Upstreams(wire.Grantee{User: u.ID})
 			}
 			return r
 		})
 	} else {
 		list = route.PageOf(in.Page, raftfsm.From[raftfsm.Agent](v, in.After), lookup.NameOfAgent, func(agent *raftfsm.Agent) *wire.Reach {
-			upstreams := reach.Upstreams(permissions.Grantee{Agent: agent.Name})
+			upstreams := reach.Upstreams(wire.Grantee{Agent: agent.Name})
 			r := &wire.Reach{ID: agent.Name, Detail: agent.Owner, Upstreams: upstreams}
 			addTokenUse(r, v.GatewayTokensOf(agent.Name))
 			return r

@@ -7,7 +7,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -31,7 +30,7 @@ type rulesInput struct {
 	Upstream string `query:"upstream" required:"true" maxLength:"63"`
 }
 
-func (a *API) serveListAccessRules(ctx context.Context, in *rulesInput) (*permissions.AccessRules, error) {
+func (a *API) serveListAccessRules(ctx context.Context, in *rulesInput) (*wire.AccessRules, error) {
 	inspector := a.inspector()
 	u, ok := inspector.View.Upstream(in.Upstream)
 	if !ok {
@@ -54,7 +53,7 @@ type overridesInput struct {
 func (a *API) serveListOverrides(ctx context.Context, in *overridesInput) (*wire.Overrides, error) {
 	inspector := a.inspector()
 	finder := inspector.NewOverrideFinder(route.MaySeeUsers(ctx))
-	list := &wire.Overrides{Items: []permissions.Override{}}
+	list := &wire.Overrides{Items: []wire.Override{}}
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(in.Policies))) {
 		if stored, ok := inspector.View.Policy(name); ok {
 			list.Items = append(list.Items, finder.InPolicy(ctx, stored)...)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/convert"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -48,7 +49,7 @@ func (a *API) serveListApprovals(ctx context.Context, in *listApprovalsInput) (*
 		if in.Agent != "" && in.Agent != a.Agent {
 			return nil
 		}
-		one := wire.CallApproval(approval.Summarize(view, a, now))
+		one := convert.Approval(approval.Summarize(view, a, now))
 		if in.Status != "" && in.Status != string(one.Status) {
 			return nil
 		}
@@ -80,5 +81,5 @@ func (a *API) serveWithdrawApproval(ctx context.Context, in *withdrawApprovalInp
 			return nil, err
 		}
 	}
-	return new(wire.CallApproval(approval.Summarize(view, &next, now))), nil
+	return new(convert.Approval(approval.Summarize(view, &next, now))), nil
 }

@@ -69,7 +69,7 @@ func describeOverride(f *permissions.OverrideFinder, p *raftfsm.Policy, pointer 
 			if !slices.Contains(rule.Groups, id) {
 				continue
 			}
-			if o, ok := f.InRule(p, n, permissions.Holder{Group: id}); ok {
+			if o, ok := f.InRule(p, n, wire.Holder{Group: id}); ok {
 				return o.Describe()
 			}
 		}

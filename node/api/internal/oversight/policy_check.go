@@ -15,7 +15,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/policy"
@@ -91,21 +90,21 @@ func isUnlistedTool(v raftfsm.View, call policy.Request) bool {
 var plainName = regexp.MustCompile(`^[\w.#@|:/+-]+$`)
 
 // granteeWithoutPermit returns the agent or user for whom a denied call lacks a permit. ok is false if no rule would help.
-func granteeWithoutPermit(r policy.Request, d policy.Decision) (g permissions.Grantee, ok bool) {
+func granteeWithoutPermit(r policy.Request, d policy.Decision) (g wire.Grantee, ok bool) {
 	g.Agent = r.Agent
-	if user := (permissions.Grantee{User: r.User}); r.User != "" && d.DeniedPrincipal == user.String() {
+	if user := (wire.Grantee{User: r.User}); r.User != "" && d.DeniedPrincipal == user.String() {
 		g = user
 	}
 	return g, d.SuggestedPolicy != "" && g.Agent != raftfsm.AgentInteractive
 }
 
 // missingGrant returns the narrowest grant that a denied tool call lacks, or nil.
-func missingGrant(r policy.Request, d policy.Decision) *permissions.Grant {
+func missingGrant(r policy.Request, d policy.Decision) *wire.Grant {
 	who, ok := granteeWithoutPermit(r, d)
 	if !ok || r.Action != "tools/call" || !plainName.MatchString(who.Agent+who.User+r.Upstream+r.Item) {
 		return nil
 	}
-	return &permissions.Grant{Holder: permissions.Holder{Grantee: who}, Upstream: r.Upstream, Tools: []string{r.Item}}
+	return &wire.Grant{Holder: wire.Holder{Grantee: who}, Upstream: r.Upstream, Tools: []string{r.Item}}
 }
 
 // missingRule returns the rule that a denied prompt or resource lacks, or nil. A grant would be too wide, because it gives all of them.

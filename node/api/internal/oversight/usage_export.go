@@ -9,7 +9,6 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/spreadsheet"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -34,12 +33,9 @@ func (a *API) registerUsageExport(routes route.Table) {
 
 func (a *API) serveExportUsage(ctx context.Context, in *usageInput) (*csvOutput, error) {
 	var file bytes.Buffer
-	report, err := spreadsheet.Usage(ctx, &file, spreadsheet.WithNotes, ownUsage{a}, client.UsageQuery(*in))
+	report, err := spreadsheet.Usage(ctx, &file, spreadsheet.WithNotes, ownUsage{a}, wire.UsageQuery(*in))
 	if errors.Is(err, spreadsheet.ErrUnknownName) {
 		return nil, huma.Error404NotFound(strings.Join(report.Tables[0].UnknownNames, "; ") + ": correct the name, and repeat the export")
-	}
-	if refused, ok := errors.AsType[*client.Error](err); ok {
-		return nil, huma.NewError(refused.Status, refused.Detail)
 	}
 	if err != nil {
 		return nil, err
@@ -50,11 +46,8 @@ func (a *API) serveExportUsage(ctx context.Context, in *usageInput) (*csvOutput,
 // ownUsage answers as a client of this API would be answered, so that the export has the same figures and refusals.
 type ownUsage struct{ api *API }
 
-func (o ownUsage) Usage(ctx context.Context, q client.UsageQuery) (wire.Usage, error) {
+func (o ownUsage) Usage(ctx context.Context, q wire.UsageQuery) (wire.Usage, error) {
 	u, err := o.api.serveGetUsage(ctx, new(usageInput(q)))
-	if refused, ok := errors.AsType[huma.StatusError](err); ok {
-		return wire.Usage{}, &client.Error{Status: refused.GetStatus(), Detail: refused.Error()}
-	}
 	if err != nil {
 		return wire.Usage{}, err
 	}

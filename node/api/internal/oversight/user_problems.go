@@ -16,7 +16,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/operations"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
-	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/approval"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -49,7 +48,7 @@ func (a *API) serveGetUserProblems(ctx context.Context, in *userInput) (*wire.Us
 		found.Notes = []string{"The user's groups, servers and calls are shown only to the roles auditor, security and owner."}
 		return &found, nil
 	}
-	usable := a.inspector().NewReachFinder().Upstreams(permissions.Grantee{User: u.ID})
+	usable := a.inspector().NewReachFinder().Upstreams(wire.Grantee{User: u.ID})
 	addUpstreams(&found, v, u, usable, operations.ClusterConditions(v, a.Cluster.Members(ctx), a.Activity(ctx, activity.Query{})))
 	for _, name := range usable {
 		if server, ok := v.Upstream(name); ok {

@@ -60,7 +60,7 @@ func (a *API) serveGrantAccess(ctx context.Context, in *grantInput) (*wire.Acces
 	who, err := find(ctx, v, g.Holder)
 	var approvers permissions.Party
 	if err == nil && g.ApproverGroup != "" {
-		approvers, err = lookup.FindParty(ctx, v, permissions.Holder{Group: g.ApproverGroup})
+		approvers, err = lookup.FindParty(ctx, v, wire.Holder{Group: g.ApproverGroup})
 	}
 	if _, exists := v.Upstream(g.Upstream); !exists {
 		err = route.ErrNoResource(manifest.KindUpstream, g.Upstream)
@@ -86,7 +86,7 @@ func (a *API) serveGrantAccess(ctx context.Context, in *grantInput) (*wire.Acces
 func (a *API) serveWithdrawAccess(ctx context.Context, in *withdrawalInput) (*wire.WithdrawalAnswer, error) {
 	w := in.Body.Withdrawal
 	c := &accessChange{AccessTerms: in.Body.AccessTerms, upstream: w.Upstream, isDryRun: in.DryRun}
-	if w.Method != permissions.MethodOnly {
+	if w.Method != wire.MethodOnly {
 		return a.takeBack(ctx, c, w)
 	}
 	find := lookup.FindRestrictedParty
@@ -112,7 +112,7 @@ func (a *API) serveWithdrawAccess(ctx context.Context, in *withdrawalInput) (*wi
 	return &wire.WithdrawalAnswer{AccessAnswer: *answer, Method: w.Method, Notes: answer.Notes}, nil
 }
 
-func (a *API) hasDeletedHolder(w permissions.Withdrawal) bool {
+func (a *API) hasDeletedHolder(w wire.Withdrawal) bool {
 	policies, v := a.Policies.Current()
 	return permissions.Inspector{View: v, Policies: policies}.HasDeletedHolder(w)
 }
@@ -123,7 +123,7 @@ func (a *API) serveSwitchTool(ctx context.Context, in *switchInput) (*wire.Acces
 	c.Message = cmp.Or(c.Message, fmt.Sprintf("Switch %s %.200s", s.State, s.Target()))
 	c.makePlan = func(inspector permissions.Inspector) (permissions.Plan, error) {
 		// A switch can outlast its upstream. The status is not 404, which clients take to mean that the leader lacks this operation.
-		if _, exists := inspector.View.Upstream(s.Upstream); !exists && s.State == permissions.SwitchOff {
+		if _, exists := inspector.View.Upstream(s.Upstream); !exists && s.State == wire.SwitchOff {
 			return permissions.Plan{}, huma.Error422UnprocessableEntity(route.ErrNoResource(manifest.KindUpstream, s.Upstream).Error())
 		}
 		plan, err := inspector.Switch(s)
@@ -133,7 +133,7 @@ func (a *API) serveSwitchTool(ctx context.Context, in *switchInput) (*wire.Acces
 }
 
 // takeBack serves the methods of a withdrawal that may change the access of other callers too.
-func (a *API) takeBack(ctx context.Context, c *accessChange, w permissions.Withdrawal) (*wire.WithdrawalAnswer, error) {
+func (a *API) takeBack(ctx context.Context, c *accessChange, w wire.Withdrawal) (*wire.WithdrawalAnswer, error) {
 	if route.Caller(ctx).Role == wire.RoleTeam {
 		return nil, huma.Error403Forbidden("teams remove access with the method only: give that, or use a token of the role security")
 	}
@@ -154,7 +154,7 @@ func (a *API) takeBack(ctx context.Context, c *accessChange, w permissions.Withd
 	if err != nil {
 		return nil, err
 	}
-	out := &wire.WithdrawalAnswer{AccessAnswer: *answer, Method: cmp.Or(w.Method, permissions.MethodEdit)}
+	out := &wire.WithdrawalAnswer{AccessAnswer: *answer, Method: cmp.Or(w.Method, wire.MethodEdit)}
 	if c.plan != nil {
 		out.Method = c.plan.Method
 	}
@@ -181,7 +181,7 @@ func (a *API) answerAccessChange(ctx context.Context, c *accessChange) (*wire.Ac
 		return nil, err
 	}
 	if c.plan == nil {
-		answer.Preview = &permissions.AccessPreview{Summary: "The change is recorded as revision " + answer.Revision + "."}
+		answer.Preview = &wire.AccessPreview{Summary: "The change is recorded as revision " + answer.Revision + "."}
 		return answer, nil
 	}
 	limited, cancel := context.WithTimeout(ctx, comparisonTimeout)

@@ -45,7 +45,7 @@ func (p *changePlan) noteOverrides(ctx context.Context, answer *wire.ChangeAnswe
 		}
 		known := findBefore(stored)
 		for _, o := range found {
-			isSame := func(old permissions.Override) bool { return old.Rule == o.Rule && old.Holder == o.Holder }
+			isSame := func(old wire.Override) bool { return old.Rule == o.Rule && old.Holder == o.Holder }
 			if !slices.ContainsFunc(known, isSame) {
 				answer.Warnings = append(answer.Warnings, name.String()+": "+o.Note())
 				answer.Notes = append(answer.Notes, name.String()+": "+o.Note())
@@ -113,13 +113,13 @@ func mayOverlap(patterns, others []string) bool {
 }
 
 // overridesIn returns a function that finds the defeated limits of a policy in v. It compiles the policies of v when it is first called.
-func (p *changePlan) overridesIn(ctx context.Context, v raftfsm.View) func(*raftfsm.Policy) []permissions.Override {
+func (p *changePlan) overridesIn(ctx context.Context, v raftfsm.View) func(*raftfsm.Policy) []wire.Override {
 	var finder *permissions.OverrideFinder
-	return func(stored *raftfsm.Policy) []permissions.Override {
+	return func(stored *raftfsm.Policy) []wire.Override {
 		if finder == nil {
 			current, _ := p.api.Policies.Current()
 			finder = permissions.Inspector{View: v, Policies: current.At(v), Now: p.api.Clock()}.NewOverrideFinder(route.MaySeeUsers(ctx))
 		}
-		return slices.DeleteFunc(finder.InPolicy(ctx, stored), func(o permissions.Override) bool { return !o.IsOfLimits() })
+		return slices.DeleteFunc(finder.InPolicy(ctx, stored), func(o wire.Override) bool { return !o.IsOfLimits() })
 	}
 }

@@ -20,7 +20,11 @@ type warningsInput struct {
 
 func (a *API) serveListWarnings(ctx context.Context, in *warningsInput) (*wire.Warnings, error) {
 	found := a.warnings(ctx, a.Store.Read(), references.Selection{Kind: in.Kind, Name: in.Name})
-	return &wire.Warnings{Items: append([]references.Warning{}, found...)}, nil
+	answer := &wire.Warnings{Items: []wire.Warning{}}
+	for _, w := range found {
+		answer.Items = append(answer.Items, w.Public())
+	}
+	return answer, nil
 }
 
 // warnings returns the reference check's warnings about the selected resources, and those about their stored secrets.

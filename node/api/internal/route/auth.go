@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/tokenref"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/identity/admins"
@@ -116,7 +117,7 @@ func (s *Server) adminToken(ctx context.Context, authorization string) (token *r
 	}
 	kind, hash, err := crypto.ParseToken(text)
 	switch {
-	case err != nil && wire.JWTStart.MatchString(text):
+	case err != nil && tokenref.JWTStart.MatchString(text):
 		return nil, http.StatusUnauthorized, "this is not an admin token: trade a workload's token for one at POST " + wire.PathLogin
 	case err != nil:
 		return nil, http.StatusUnauthorized, "this is not an admin token: admin tokens begin with spa_; check that it is complete"

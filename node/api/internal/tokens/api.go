@@ -9,6 +9,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
+	"github.com/sallyport-gateway/sallyport/node/api/revoker"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/authserver"
 	"github.com/sallyport-gateway/sallyport/node/identity/admins"
@@ -21,7 +22,7 @@ type Revoker interface {
 	// LongestAllowance returns for how long a node that is cut off from the leader may serve any upstream under spec.onStale.
 	LongestAllowance() time.Duration
 	// Revoke revokes access on every node.
-	Revoke(context.Context, wire.RevokeRequest) (wire.Ended, error)
+	Revoke(context.Context, revoker.Request) (revoker.Ended, error)
 }
 
 // API serves the operations on tokens and revocations.

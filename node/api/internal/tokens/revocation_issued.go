@@ -12,6 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/revocation"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
+	"github.com/sallyport-gateway/sallyport/node/api/revoker"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -26,9 +27,9 @@ const (
 // revokeAdminToken revokes an admin token, and either names or revokes those that derive from it. They stay valid by default, because a
 // rotation issues the new token with the old one.
 func (a *API) revokeAdminToken(
-	ctx context.Context, r wire.RevokeRequest, ended string, withIssued bool,
+	ctx context.Context, r revoker.Request, ended string, withIssued bool,
 ) (_ *wire.RevocationAnswer, err error) {
-	var p wire.Ended
+	var p revoker.Ended
 	var issued []string
 	if withIssued {
 		p, issued, err = a.revokeWithIssued(ctx, r)
@@ -56,15 +57,15 @@ func (a *API) validIssuedWith(id string) []*raftfsm.AdminToken {
 // so that it is audited and takes effect without a majority too.
 //
 // A revoked token can revoke nothing more. The caller's token is therefore spared, or revoked last if it is the subject.
-func (a *API) revokeWithIssued(ctx context.Context, r wire.RevokeRequest) (_ wire.Ended, issued []string, _ error) {
+func (a *API) revokeWithIssued(ctx context.Context, r revoker.Request) (_ revoker.Ended, issued []string, _ error) {
 	who := route.Caller(ctx)
 	if _, ok := a.Store.Read().AdminToken(r.Subject); !ok {
-		return wire.Ended{}, nil, huma.Error422UnprocessableEntity(msgOnlyAdminTokensIssue)
+		return revoker.Ended{}, nil, huma.Error422UnprocessableEntity(msgOnlyAdminTokensIssue)
 	}
 	if who.Suspended || !route.Security.Permits(who.Role) {
-		return wire.Ended{}, nil, huma.Error403Forbidden("this admin token may revoke no other: use a token of the role owner or security")
+		return revoker.Ended{}, nil, huma.Error403Forbidden("this admin token may revoke no other: use a token of the role owner or security")
 	}
-	done := map[string]wire.Ended{}
+	done := map[string]revoker.Ended{}
 	for round := 0; ; round++ {
 		var batch []string
 		for _, t := range a.validIssuedWith(r.Subject) {
@@ -80,11 +81,11 @@ func (a *API) revokeWithIssued(ctx context.Context, r wire.RevokeRequest) (_ wir
 			return combineProgress(done[r.Subject], done), issued, nil
 		}
 		if round == maxIssuedRounds {
-			return wire.Ended{}, nil, huma.Error409Conflict("admin tokens are being issued as fast as they are revoked: repeat the request")
+			return revoker.Ended{}, nil, huma.Error409Conflict("admin tokens are being issued as fast as they are revoked: repeat the request")
 		}
 		results, err := a.revokeTokens(ctx, r, batch)
 		if err != nil {
-			return wire.Ended{}, nil, err
+			return revoker.Ended{}, nil, err
 		}
 		for i, id := range batch {
 			done[id] = results[i]
@@ -96,8 +97,8 @@ func (a *API) revokeWithIssued(ctx context.Context, r wire.RevokeRequest) (_ wir
 const msgOnlyAdminTokensIssue = "withIssued (--with-issued) applies only to admin tokens: omit it"
 
 // revokeTokens submits r for each token, even if some fail.
-func (a *API) revokeTokens(ctx context.Context, r wire.RevokeRequest, ids []string) ([]wire.Ended, error) {
-	results := make([]wire.Ended, len(ids))
+func (a *API) revokeTokens(ctx context.Context, r revoker.Request, ids []string) ([]revoker.Ended, error) {
+	results := make([]revoker.Ended, len(ids))
 	var work task.ErrGroup
 	work.SetLimit(maxParallelRevocations)
 	for i, id := range ids {
@@ -113,7 +114,7 @@ func (a *API) revokeTokens(ctx context.Context, r wire.RevokeRequest, ids []stri
 
 // catchUpAfter lets this replica see the tokens that were issued just before a committed revocation. A failure does not undo that
 // revocation, so it is only logged.
-func (a *API) catchUpAfter(ctx context.Context, p wire.Ended) {
+func (a *API) catchUpAfter(ctx context.Context, p revoker.Ended) {
 	if p.State != revocation.StateCommitted {
 		return
 	}
@@ -123,7 +124,7 @@ func (a *API) catchUpAfter(ctx context.Context, p wire.Ended) {
 }
 
 // combineProgress returns first, with only as much progress as all of the revocations have made. all includes first.
-func combineProgress(first wire.Ended, all map[string]wire.Ended) wire.Ended {
+func combineProgress(first revoker.Ended, all map[string]revoker.Ended) revoker.Ended {
 	first.Removed = map[string]revocation.Lingering{}
 	for _, p := range all {
 		maps.Copy(first.Removed, p.Removed)

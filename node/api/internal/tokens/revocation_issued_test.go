@@ -5,13 +5,13 @@ import (
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/cluster/revocation"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/node/api/revoker"
 )
 
 func TestCombinedProgressOfSeveralRevocationsIsThatOfTheSlowest(t *testing.T) {
-	first := wire.Ended{Recorded: true, Progress: revocation.Progress{State: revocation.StateCommitted, Confirmed: []string{"a", "b"}}}
-	slow := wire.Ended{Progress: revocation.Progress{State: revocation.StatePending, Missing: []string{"b"}}}
-	got := combineProgress(first, map[string]wire.Ended{"slow": slow})
+	first := revoker.Ended{Recorded: true, Progress: revocation.Progress{State: revocation.StateCommitted, Confirmed: []string{"a", "b"}}}
+	slow := revoker.Ended{Progress: revocation.Progress{State: revocation.StatePending, Missing: []string{"b"}}}
+	got := combineProgress(first, map[string]revoker.Ended{"slow": slow})
 	if text, want := fmt.Sprintln(got.State, got.Confirmed, got.Missing, got.Recorded), "pending [a] [b] false\n"; text != want {
 		t.Errorf("the progress is %q, want %q", text, want)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster/revocation"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
+	"github.com/sallyport-gateway/sallyport/node/api/revoker"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -16,7 +17,7 @@ const maxFollowed = 256
 
 // followed is a revocation that this node accepted, kept so that clients can poll its progress.
 type followed struct {
-	wire.Ended
+	revoker.Ended
 	kind        raftfsm.SubjectKind
 	description string
 	leftovers   []wire.Leftover

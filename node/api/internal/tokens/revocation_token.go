@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/node/api/tokenref"
 	"github.com/sallyport-gateway/sallyport/node/authserver"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -46,7 +46,7 @@ func (a *API) revocableID(v raftfsm.View, text string) (string, error) {
 	if granted, ok := authserver.AuthorizationOfRefreshToken(v, text); ok {
 		return granted.ID, nil
 	}
-	if !wire.JWTStart.MatchString(text) {
+	if !tokenref.JWTStart.MatchString(text) {
 		return text, nil
 	}
 	t, err := a.ParseAccessToken(text) // an expired token counts, because its refresh token may have leaked with it

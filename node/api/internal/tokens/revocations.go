@@ -18,6 +18,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
+	"github.com/sallyport-gateway/sallyport/node/api/revoker"
+	"github.com/sallyport-gateway/sallyport/node/api/tokenref"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -33,7 +35,7 @@ func validateRevocation(in wire.RevocationRequest) error {
 		return nil
 	case in.WithIssued:
 		return huma.Error422UnprocessableEntity(msgOnlyAdminTokensIssue)
-	case wire.IsWholeToken(in.ID): // the audit log would record it as the subject's name
+	case tokenref.IsWholeToken(in.ID): // the audit log would record it as the subject's name
 		return huma.Error422UnprocessableEntity("the id is a token: revoke it with the kind token")
 	case utf8.RuneCountInString(in.ID) > maxSubjectLength:
 		return huma.Error422UnprocessableEntity(fmt.Sprintf("the id has more than %d characters", maxSubjectLength))
@@ -139,7 +141,7 @@ func (a *API) revoke(ctx context.Context, in wire.RevocationRequest, isSignOut b
 	}
 	who := route.Caller(ctx)
 	before := a.Store.Read()
-	request := wire.RevokeRequest{
+	request := revoker.Request{
 		Kind: raftfsm.SubjectKind(in.Kind), Subject: subject, Reason: in.Reason, By: who.String(), Wait: in.Wait, SignOut: isSignOut,
 		Record: who.AuditRecord(),
 	}
@@ -184,7 +186,7 @@ func (a *API) revoke(ctx context.Context, in wire.RevocationRequest, isSignOut b
 }
 
 // followRevocation logs a submitted revocation, keeps it for queries about its progress, and returns the first answer.
-func (a *API) followRevocation(ctx context.Context, r wire.RevokeRequest, p wire.Ended, ended string) *wire.RevocationAnswer {
+func (a *API) followRevocation(ctx context.Context, r revoker.Request, p revoker.Ended, ended string) *wire.RevocationAnswer {
 	a.Log.InfoContext(ctx, "admin change",
 		"method", "revoke", "kind", string(r.Kind), "name", r.Subject, "by", route.Caller(ctx).Short(), "state", p.State, "index", p.Index)
 	f := followed{Ended: p, kind: r.Kind, description: ended}

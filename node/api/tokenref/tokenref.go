@@ -1,4 +1,5 @@
-package wire
+// Package tokenref names a token without disclosing it, and recognizes tokens in what people type.
+package tokenref
 
 import (
 	"cmp"
@@ -7,20 +8,18 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/authserver"
 )
-
-// HashPrefix marks a token reference that is the hex SHA-256 of the token.
-const HashPrefix = "sha256:"
 
 // maxReferenceLength is the length of the longest token reference that a search accepts.
 const maxReferenceLength = 128
 
-// TokenReference converts user input to a token reference, so that no secret is sent. A gateway or admin token becomes its SHA-256, and a
+// From converts user input to a token reference, so that no secret is sent. A gateway or admin token becomes its SHA-256, and a
 // refresh token or a JWT becomes its id. An id or name is returned unchanged.
-func TokenReference(text string) (string, error) {
+func From(text string) (string, error) {
 	if _, hash, err := crypto.ParseToken(text); err == nil {
-		return HashPrefix + hash.String(), nil
+		return wire.HashPrefix + hash.String(), nil
 	}
 	reference := cmp.Or(authserver.AuditID(text), text)
 	switch { // the text may be part of a secret, so neither send nor quote it

@@ -1,4 +1,4 @@
-package client
+package wire
 
 import (
 	"context"
@@ -10,18 +10,18 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/danielgtaylor/huma/v2"
 )
 
-// UsageSource answers queries for usage, as Client does.
+// UsageSource answers queries for usage, as the client and a node itself do.
 type UsageSource interface {
-	Usage(context.Context, UsageQuery) (wire.Usage, error)
+	Usage(context.Context, UsageQuery) (Usage, error)
 }
 
 // UsageTable is the answer for one value of UsageQuery.By.
 type UsageTable struct {
 	By string
-	wire.Usage
+	Usage
 }
 
 // UsageReport holds the tables for one set of filters.
@@ -46,11 +46,11 @@ func ReadUsageReport(ctx context.Context, source UsageSource, q UsageQuery) (Usa
 	for _, by := range q.Breakdowns() {
 		q.By = by
 		u, err := source.Usage(ctx, q)
-		refused, isRefused := errors.AsType[*Error](err)
+		refused, isRefused := errors.AsType[huma.StatusError](err)
 		switch {
-		case isRefused && refused.Status == http.StatusUnprocessableEntity: // the node has accepted the same query without By
+		case isRefused && refused.GetStatus() == http.StatusUnprocessableEntity: // the node has accepted the same query without By
 			report.Refused = append(report.Refused, "no table by "+by+": the node's release does not count that, so ask an upgraded voter")
-		case isRefused && refused.Status == http.StatusForbidden:
+		case isRefused && refused.GetStatus() == http.StatusForbidden:
 			report.Refused = append(report.Refused, "no table by "+by+": "+err.Error())
 		case err != nil:
 			return UsageReport{}, err
