@@ -15,7 +15,7 @@ import (
 //   - Any other new behaviour or format that older nodes must not meet gets a Feature, and waits for View.Has.
 //
 // After a release, record its format (go test ./raftfsm -run Released -record-format), raise Level and ReleasedLevel, and give
-// RaiseLevel a mark for the new level. Then add the release to config.Releases.
+// RaiseLevel a mark for the new level. Then add the release to releases, and set config.PreviousRelease.
 const (
 	// Level is the highest command level that this version supports.
 	Level uint16 = 16
@@ -84,8 +84,8 @@ var ErrOldNode = errors.New("every node must be upgraded first")
 func (v View) RequireLevel(level uint16) error {
 	for n := range v.Nodes() {
 		if !n.Removed() && max(n.Level, AnyLevel) < level {
-			return fmt.Errorf("this write needs every node to understand commands of level %d: %w: node %s runs version %s: "+
-				"upgrade it, start it without the setting compatible-with, or remove it", level, ErrOldNode, n.ID, n.Version)
+			return fmt.Errorf("this write needs every node to understand commands of level %d: %w: node %s runs version %s: %s",
+				level, ErrOldNode, n.ID, n.Version, remedyForLevel(level))
 		}
 	}
 	return nil

@@ -23,9 +23,9 @@ type MergeOptions struct {
 	rolledBack bool // set by MergeRolledBack
 }
 
-// ErrNewerArchive means that a restore would give the previous release records that it cannot read.
-var ErrNewerArchive = errors.New("the archive is from a fully upgraded cluster, but this cluster still writes only what the previous " +
-	"release reads: finish the upgrade on every node, or restore a backup from before it")
+// ErrNewerArchive means that a restore would bring in records above the level in use.
+var ErrNewerArchive = errors.New("the archive has newer formats than this cluster writes until its upgrade is finished: " +
+	remedyForLevel(Level) + ", or restore a backup from before the upgrade")
 
 // maxCounter limits an archive's index and incarnation. The restored state counts on from them, so they must be far from overflowing.
 const maxCounter = 1 << 56

@@ -48,7 +48,7 @@ func (in Inspector) switchOff(s wire.ToolSwitch, p Plan) (Plan, error) {
 	case in.View.Has(raftfsm.FeatureDenyEveryone):
 		document.Spec = manifest.PolicySpec{Deny: p.target.rules(manifest.Rule{Everyone: true})}
 	case toolname.IsPattern(s.Tool): // OffTools could not tell from the Cedar text which tools are off
-		return p, refusef("nothing was switched off, because a pattern needs the upgrade from 0.6.0 to be finished: name each tool")
+		return p, refusef("nothing was switched off, because %s. Until then, name each tool", raftfsm.FeatureDenyEveryone.Refusal("a pattern"))
 	default:
 		document.Spec = manifest.PolicySpec{Cedar: policy.SwitchCedar(s.Upstream, s.Tool)}
 	}

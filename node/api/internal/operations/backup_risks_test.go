@@ -51,7 +51,7 @@ func TestDoctorsAdviceAfterDisasterRecoveryDependsOnWhetherTheUpgradeIsFinished(
 	s := newState(t, raftfsm.OldestLevel)
 	s.connect()
 	s.Must(&raftfsm.Barrier{Recovered: s.Read().Index()})
-	for _, want := range []string{"or finish the upgrade", "or have an owner try"} {
+	for _, want := range []string{"needs the upgrade", "or have an owner try"} {
 		if risks := disasterRisks(s.Read(), s.now); len(risks) != 1 || !strings.Contains(risks[0].Remedy, want) {
 			t.Errorf("risks = %+v, want the remedy %q", risks, want)
 		}

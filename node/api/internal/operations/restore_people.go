@@ -38,8 +38,7 @@ func (a *API) tryRefreshTokens(ctx context.Context, isDryRun bool) ([]wire.Accou
 	}
 	switch {
 	case triable > 0 && !v.Has(raftfsm.FeatureRefreshTrial):
-		return nil, huma.Error409Conflict("refresh tokens cannot be tried while the cluster writes only what the previous release reads: " +
-			"finish the upgrade on every node first")
+		return nil, huma.Error409Conflict(raftfsm.FeatureRefreshTrial.Refusal("trying refresh tokens"))
 	case triable == 0, isDryRun:
 		return accounts, nil
 	}
@@ -79,7 +78,7 @@ func disasterRisks(v raftfsm.View, now time.Time) []wire.Risk {
 	}
 	remedy := "Tell these users, or have an owner try each token once with `sallyport credential try-once`."
 	if !v.Has(raftfsm.FeatureRefreshTrial) {
-		remedy = "Tell these users, or finish the upgrade on every node: only then can an owner have each token tried once."
+		remedy = "Tell these users. " + raftfsm.FeatureRefreshTrial.Refusal("Trying each token once") + "."
 	}
 	for _, n := range convert.Survival(upstream.CountSurvival(v)) {
 		if n.Triable == 0 || !hasRecentlyWithheld(v, n.Upstream, since) {

@@ -37,7 +37,7 @@ func stalenessRisks(v raftfsm.View, members []wire.Member) []wire.Risk {
 func removedNodeRisk(v raftfsm.View, id string, stops time.Time) wire.Risk {
 	precondition := "Switch the node off for good"
 	if !v.Has(raftfsm.FeatureRemovedNodeAllowance) {
-		precondition += ", finish the upgrade"
+		precondition += ", start or remove the other nodes that are down"
 	}
 	return wire.Risk{
 		Kind: "staleness", Subject: "node/" + id,

@@ -65,8 +65,7 @@ func checkClientPatterns(v raftfsm.View, d *manifest.Agent) error {
 	}
 	added := missingFrom(v.AgentOrEmpty(d.Metadata.Name).Clients, d.Spec.Clients)
 	if !v.Has(raftfsm.FeatureWorkloads) && slices.ContainsFunc(added, raftfsm.IsClientPattern) {
-		return huma.Error409Conflict("patterns in clients need the upgrade from 0.8.0 to be finished: " +
-			"`sallyport doctor` names the nodes that hold it back")
+		return needsUpgrade(raftfsm.FeatureWorkloads, "a pattern in clients")
 	}
 	return nil
 }

@@ -51,27 +51,24 @@ func (a *API) policies() resource[manifest.Policy] {
 // checkPolicyLevel also reads the Cedar text, because an older node denies every call while a policy has a type that it does not know.
 func checkPolicyLevel(v raftfsm.View, p *raftfsm.Policy) error {
 	if !v.Has(raftfsm.FeatureDenyEveryone) && slices.ContainsFunc(p.Rules, func(r raftfsm.PolicyRule) bool { return r.Everyone }) {
-		return huma.Error409Conflict("rules that deny everyone need the upgrade from 0.6.0 to be finished: until then, use `sallyport tool off`")
+		return huma.Error409Conflict(raftfsm.FeatureDenyEveryone.Refusal("a rule that denies everyone") + ". Until then, use `sallyport tool off`")
 	}
 	if !v.Has(raftfsm.FeatureEarlierCalls) && p.HasAfter() {
-		return huma.Error409Conflict("rules with after need the upgrade from 0.7.0 to be finished: " +
-			"`sallyport doctor` names the nodes that hold it back")
+		return needsUpgrade(raftfsm.FeatureEarlierCalls, "a rule with after")
 	}
 	if !v.Has(raftfsm.FeatureDenyUnless) && slices.ContainsFunc(p.Rules, func(r raftfsm.PolicyRule) bool { return len(r.Unless) > 0 }) {
-		return huma.Error409Conflict("deny rules with unless need the upgrade from 0.8.0 to be finished: " +
-			"`sallyport doctor` names the nodes that hold it back")
+		return needsUpgrade(raftfsm.FeatureDenyUnless, "a deny rule with unless")
 	}
 	if !v.Has(raftfsm.FeatureWorkloads) && policy.ReadsClaims(p.Cedar) {
-		return huma.Error409Conflict("rules on a workload's claims need the upgrade from 0.8.0 to be finished: " +
-			"`sallyport doctor` names the nodes that hold it back")
+		return needsUpgrade(raftfsm.FeatureWorkloads, "a rule on a workload's claims")
 	}
-	awaitsDenyRules := !v.Has(raftfsm.FeatureDenyRules) && p.HasDenyRules()
-	awaitsProviderType := !v.Has(raftfsm.FeatureRulesForEveryone) && policy.NamesProvider(p.Cedar)
-	if !awaitsDenyRules && !awaitsProviderType {
-		return nil
+	if !v.Has(raftfsm.FeatureDenyRules) && p.HasDenyRules() {
+		return needsUpgrade(raftfsm.FeatureDenyRules, "a deny rule")
 	}
-	return huma.Error409Conflict("rules that deny, or that name everyone at a provider, need the upgrade from 0.5.0 to be finished: " +
-		"`sallyport doctor` names the nodes that hold it back")
+	if !v.Has(raftfsm.FeatureRulesForEveryone) && policy.NamesProvider(p.Cedar) {
+		return needsUpgrade(raftfsm.FeatureRulesForEveryone, "a rule that names everyone at a provider")
+	}
+	return nil
 }
 
 // checkEveryoneAt refuses the write of an identity provider if the rules for everyone there do not fit it. v is the result of the whole

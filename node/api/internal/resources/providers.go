@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/danielgtaylor/huma/v2"
-
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
@@ -60,13 +58,11 @@ func previewProvider(v raftfsm.View, d *manifest.IdentityProvider) (p plan[manif
 // true}, and detects whether anything changes.
 func (a *API) planProvider(ctx context.Context, v raftfsm.View, d *manifest.IdentityProvider) (plan[manifest.IdentityProvider], error) {
 	if d.Spec.MachineTokensWithoutAudience && !v.Has(raftfsm.FeatureTokensWithoutAudience) {
-		return plan[manifest.IdentityProvider]{}, huma.Error409Conflict("machineTokensWithoutAudience needs the upgrade from 0.6.0 " +
-			"to be finished: `sallyport doctor` names the nodes that hold it back")
+		return plan[manifest.IdentityProvider]{}, needsUpgrade(raftfsm.FeatureTokensWithoutAudience, "machineTokensWithoutAudience")
 	}
 	next := d.Record()
 	if next.Admins.HasWorkloads() && !v.Has(raftfsm.FeatureWorkloadAdmins) {
-		return plan[manifest.IdentityProvider]{}, huma.Error409Conflict("a workload: entry in spec.admins needs the upgrade from 0.8.0 " +
-			"to be finished: `sallyport doctor` names the nodes that hold it back")
+		return plan[manifest.IdentityProvider]{}, needsUpgrade(raftfsm.FeatureWorkloadAdmins, "a workload: entry in spec.admins")
 	}
 	if may := route.Security; !may.Permits(route.Caller(ctx).Role) {
 		return previewProvider(v, d)

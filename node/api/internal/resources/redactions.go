@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/danielgtaylor/huma/v2"
-
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
@@ -30,8 +28,7 @@ func (a *API) redactions() resource[manifest.Redaction] {
 			}
 			// An older node would withhold every result to which the redaction applies.
 			if slices.Contains(next.Classes, redaction.ClassSecret) && !v.Has(raftfsm.FeatureSecretClass) {
-				return plan[manifest.Redaction]{}, huma.Error409Conflict("the class secret needs the upgrade from 0.6.0 to be finished: " +
-					"`sallyport doctor` names the nodes that hold it back")
+				return plan[manifest.Redaction]{}, needsUpgrade(raftfsm.FeatureSecretClass, "the class secret")
 			}
 			if err := a.keepHashKey(old, &next); err != nil {
 				return plan[manifest.Redaction]{}, err

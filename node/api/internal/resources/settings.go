@@ -4,8 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/danielgtaylor/huma/v2"
-
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -28,20 +26,20 @@ func planSettings(
 	ctx context.Context, control route.Sealer, now int64, v raftfsm.View, d *manifest.Cluster,
 ) (plan[manifest.Cluster], error) {
 	if len(d.Spec.AllowedOrigins) > 0 && !v.Has(raftfsm.FeatureAllowedOrigins) {
-		return plan[manifest.Cluster]{}, settingNeedsUpgrade("allowedOrigins", "0.6.0")
+		return plan[manifest.Cluster]{}, needsUpgrade(raftfsm.FeatureAllowedOrigins, "allowedOrigins")
 	}
 	if d.Spec.EventWebhook.Given() && !v.Has(raftfsm.FeatureEventWebhook) {
-		return plan[manifest.Cluster]{}, settingNeedsUpgrade("eventWebhook", "0.6.0")
+		return plan[manifest.Cluster]{}, needsUpgrade(raftfsm.FeatureEventWebhook, "eventWebhook")
 	}
 	command := &raftfsm.PutSettings{Time: now, Settings: d.Record()}
 	if command.Settings.NoAuditCopies && !v.Has(raftfsm.FeatureAuditCopies) {
-		return plan[manifest.Cluster]{}, settingNeedsUpgrade("auditCopies", "0.8.0")
+		return plan[manifest.Cluster]{}, needsUpgrade(raftfsm.FeatureAuditCopies, "auditCopies")
 	}
 	var notes []string
 	if command.Settings.UnprotectedUsers && !v.Has(raftfsm.FeatureProtectedUsers) { // files for 0.8.0 may have it, and must still apply
 		command.Settings.UnprotectedUsers = false
-		notes = append(notes, "protectedUsers: false cannot be stored until the upgrade from 0.8.0 is finished, and the default is then true: "+
-			"apply it again afterwards")
+		notes = append(notes, "protectedUsers: false cannot be stored until the upgrade from "+raftfsm.FeatureProtectedUsers.LastReleaseWithout()+
+			" is finished, and the default is then true: apply it again afterwards")
 	}
 	approvals := webhook{field: "/spec/approvalWebhook", secretID: raftfsm.ApprovalWebhookSecret}
 	events := webhook{field: "/spec/eventWebhook", secretID: raftfsm.EventWebhookSecret}
@@ -66,12 +64,6 @@ func planSettings(
 	p.notes = slices.Concat(notes, publicURLNotes(v, &command.Settings), d.Notes())
 	p.warnings = slices.Concat(d.Warnings(), longerAllowanceWarnings(v, &command.Settings), p.notes)
 	return p, err
-}
-
-func settingNeedsUpgrade(field, release string) error {
-	return huma.Error409Conflict(
-		field + " needs the upgrade from " + release + " to be finished: `sallyport doctor` names the nodes that hold it back",
-	)
 }
 
 // webhook is the stored URL of a webhook. Generation 0 means that there is none.

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/danielgtaylor/huma/v2"
-
 	"github.com/sallyport-gateway/sallyport/internal/openapi"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
@@ -19,8 +17,7 @@ func reduceDescription(v raftfsm.View, d *manifest.Upstream) (warnings []string,
 		return nil, nil
 	}
 	if !v.Has(raftfsm.FeatureRESTAPIs) {
-		return nil, huma.Error409Conflict("openapi needs the upgrade from 0.8.0 to be finished: " +
-			"`sallyport doctor` names the nodes that hold it back")
+		return nil, needsUpgrade(raftfsm.FeatureRESTAPIs, "openapi")
 	}
 	if stored, exists := v.Upstream(d.Metadata.Name); exists && d.Spec.HasDescription(stored.OpenAPI) {
 		return nil, nil

@@ -45,16 +45,14 @@ func (a *API) upstreams() resource[manifest.Upstream] {
 		},
 		plan: func(ctx context.Context, v raftfsm.View, d *manifest.Upstream) (plan[manifest.Upstream], error) {
 			if d.Spec.Credential.Shared && !v.Has(raftfsm.FeatureSharedAccounts) {
-				return plan[manifest.Upstream]{}, huma.Error409Conflict("credential.shared needs the upgrade from 0.5.0 to be finished: " +
-					"`sallyport doctor` names the nodes that hold it back")
+				return plan[manifest.Upstream]{}, needsUpgrade(raftfsm.FeatureSharedAccounts, "credential.shared")
 			}
 			if d.Record().NoIdleProbes && !v.Has(raftfsm.FeatureProbeSetting) {
-				return plan[manifest.Upstream]{}, huma.Error409Conflict("probe needs the upgrade from 0.6.0 to be finished, and no idle " +
-					"server is probed until then: `sallyport doctor` names the nodes that hold it back")
+				return plan[manifest.Upstream]{}, huma.Error409Conflict(raftfsm.FeatureProbeSetting.Refusal("probe") +
+					". Until then, no idle server is probed")
 			}
 			if d.Spec.Credential.KeepAlive != 0 && !v.Has(raftfsm.FeatureRestingAccounts) {
-				return plan[manifest.Upstream]{}, huma.Error409Conflict("credential.keepAlive needs the upgrade from 0.7.0 to be finished: " +
-					"`sallyport doctor` names the nodes that hold it back")
+				return plan[manifest.Upstream]{}, needsUpgrade(raftfsm.FeatureRestingAccounts, "credential.keepAlive")
 			}
 			if err := cmp.Or(checkClearKeys(v, d), checkPathKeys(v, d)); err != nil {
 				return plan[manifest.Upstream]{}, err
@@ -76,8 +74,7 @@ func (a *API) upstreams() resource[manifest.Upstream] {
 func checkPathKeys(v raftfsm.View, d *manifest.Upstream) error {
 	next := d.Record()
 	if len(next.PathKeys) > 0 && !v.Has(raftfsm.FeaturePathKeys) {
-		return huma.Error409Conflict("credential.path needs the upgrade from 0.7.0 to be finished: " +
-			"`sallyport doctor` names the nodes that hold it back")
+		return needsUpgrade(raftfsm.FeaturePathKeys, "credential.path")
 	}
 	old, exists := v.Upstream(next.Name)
 	if !exists {

@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// checkSuspension refuses a suspension before it is pushed to the nodes, because the previous release cannot decode it.
+// checkSuspension refuses a suspension before it is pushed to the nodes, if the cluster could not commit it.
 func checkSuspension(v raftfsm.View, in wire.RevocationRequest) error {
 	switch {
 	case !in.Suspend:
@@ -18,8 +18,8 @@ func checkSuspension(v raftfsm.View, in wire.RevocationRequest) error {
 	case in.Kind != string(raftfsm.RevokeUser):
 		return huma.Error422UnprocessableEntity("suspend applies only to users: omit it for kind " + in.Kind)
 	case !v.Has(raftfsm.FeatureSuspension):
-		return huma.Error409Conflict("users can be suspended only after every node is upgraded and runs without the setting " +
-			"compatible-with: until then, deactivate the user at the identity provider and run `sallyport revoke user`")
+		return huma.Error409Conflict(raftfsm.FeatureSuspension.Refusal("suspending a user") +
+			". Until then, deactivate the user at the identity provider and run `sallyport revoke user`")
 	}
 	return nil
 }
