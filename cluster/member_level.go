@@ -6,11 +6,11 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// A node with --compatible-with reports the level of an earlier release. To the other members it is a node of that release, so the
+// A node with --compatible-with reports the level of the previous release. To the other members it is a node of that release, so the
 // cluster writes no newer format, and the operator can go back.
 
 var errUpgradeFinished = errors.New("compatible-with is set, but the cluster has finished its upgrade, " +
-	"so that release can no longer read its data: remove the setting, or name the later release at which the cluster is held")
+	"so that release can no longer read its data: remove the setting")
 
 // watchHeldLevel stops a node that runs with --compatible-with once the cluster uses a higher level than the node reports. The node could
 // read the newer data, but its operator would go on believing that a downgrade is possible. One check at the start is not enough, because

@@ -32,7 +32,6 @@ type Agent struct {
 	// ReturnURL is the page of the agent's app to which users return after they have connected an account.
 	ReturnURL string `cbor:"14,keyasint,omitempty" since:"12"`
 	// SelfServiceMillis is the longest lifetime of the tokens that users create for themselves. If it is 0, they cannot create any.
-	// Its tag makes FeatureSelfServiceTokens wait for the upgrade.
 	SelfServiceMillis int64 `cbor:"15,keyasint,omitempty" since:"13"`
 	// Description is free text for administrators.
 	Description string `cbor:"60,keyasint,omitempty" team:"free"`

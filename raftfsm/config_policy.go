@@ -33,7 +33,7 @@ type PolicyRule struct {
 	Resources []string         `cbor:"7,keyasint,omitempty" team:"own:upstream"`
 	Arguments []PolicyArgument `cbor:"8,keyasint,omitempty" team:"free"`
 	Approval  *PolicyApproval  `cbor:"9,keyasint,omitempty" team:"fields"`
-	// Until is the end date as its author wrote it. Its tag makes FeatureRuleEndDates wait for the upgrade.
+	// Until is the end date as its author wrote it.
 	Until string `cbor:"10,keyasint,omitempty" team:"free" since:"12"`
 	// Deny makes the rule forbid what it lists. It is set in all rules of a policy, or in none.
 	Deny         bool     `cbor:"11,keyasint,omitempty" since:"13"`

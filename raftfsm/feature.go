@@ -3,77 +3,78 @@ package raftfsm
 // Feature is a behaviour or a format that waits until an upgrade is finished, because an earlier release would not understand it or would
 // apply the log differently. Its number is never stored.
 //
-// Search for a feature's name to find what the cluster does without it. Those branches stay, because a cluster can be held at an earlier
-// release, and old logs are replayed. A feature that only adds a field may have no check: the field's since tag refuses the write.
+// Search for a feature's name to find what the cluster does without it. A feature that only adds a field needs no check: the field's since
+// tag refuses the write.
+//
+// Only the previous release can hold an upgrade, but features up to ReleasedLevel keep their checks if they decide what is written to the
+// log or how it is applied. Old logs are replayed, and a stopped cluster of an older release serves calls at its old level until every
+// node has started again or been removed. No older program runs then, so tokens, files and requests between nodes need no such check.
 type Feature int
 
-// The features, grouped by level, in the order in which operators see them. Those without a comment are described in the table below.
+// The features, grouped by level. Those of the newest level are described in the table below, in the order in which operators see them.
 const (
-	FeatureHistoryComparison Feature = iota
-	FeatureBackupsForAllVoters
-	FeatureBackupRecords
-	FeatureDormantUsers
-	FeatureReturnToApp
-	FeatureFormerGroupNames
-	FeatureContactAtRefresh
-	FeatureShortAccessTokens
-	FeatureRefreshTokenSuccessors
-	FeatureSuspension
-	FeatureAccountGrace
-	FeatureLastingBlocks
-	FeatureRetiredClients
-	FeatureLastingCredentialRevocations
-	FeatureAdminTokenTracing
-	FeatureRefreshTrial
-	FeatureUnconfirmedUsers
-	FeatureAuditHeadsByCluster
-	FeatureClosedPins
-	FeatureRuleEndDates
-	FeatureFormerSCIMNames         // a SCIM user keeps the names that it had before
-	FeatureAliasStanding           // blocks, admissions and revocations apply to all ids of a person
-	FeatureLastingRevocationTimes  // User.RevokedTime is kept when a block returns, and advanced by an erasure
-	FeatureGroupsOutlastRevocation // revoking a user keeps User.Groups
-	FeatureProviderTokenIndexes    // an identity provider has PeopleIndex and ClaimsIndex
-	FeatureRestoreIndex            // Cluster.RestoreIndex keeps a restore from superseding an uncommitted revocation
-	FeatureFirstGeneration         // a credential records the generation at which its account was connected
-	FeatureRenewalWindow           // a credential records its RenewalWindow
-	FeatureUnreadableAttributes    // an attribute that cannot be read is stored as a marker
-	FeatureLastCallsAtVoters       // voters add users' last calls to the list of who can use what
+	FeatureHistoryComparison            Feature = iota
+	FeatureBackupsForAllVoters                  // decrypting a backup with any voter's key
+	FeatureBackupRecords                        // warnings about overdue backups
+	FeatureDormantUsers                         // keeping the users of a removed identity provider
+	FeatureReturnToApp                          // redirecting users back to your app
+	FeatureFormerGroupNames                     // tracking renamed groups
+	FeatureContactAtRefresh                     // updating email addresses between sign-ins
+	FeatureShortAccessTokens                    // shorter access tokens
+	FeatureRefreshTokenSuccessors               // tolerating a reused refresh token
+	FeatureSuspension                           // suspending users
+	FeatureAccountGrace                         // keeping connected accounts after a password change or deactivation
+	FeatureLastingBlocks                        // keeping users blocked when their ids change
+	FeatureRetiredClients                       // revoking a removed OAuth client's tokens
+	FeatureLastingCredentialRevocations         // remembering a removed server's revocations
+	FeatureAdminTokenTracing                    // revoking whole chains of admin tokens
+	FeatureRefreshTrial                         // retrying single-use refresh tokens
+	FeatureUnconfirmedUsers                     // rechecking users after a restore
+	FeatureAuditHeadsByCluster                  // verifying a rebuilt cluster's audit log
+	FeatureClosedPins                           // reviewing a pinned server's new tools
+	FeatureFormerSCIMNames                      // a SCIM user keeps the names that it had before
+	FeatureAliasStanding                        // blocks, admissions and revocations apply to all ids of a person
+	FeatureLastingRevocationTimes               // User.RevokedTime is kept when a block returns, and advanced by an erasure
+	FeatureGroupsOutlastRevocation              // revoking a user keeps User.Groups
+	FeatureProviderTokenIndexes                 // an identity provider has PeopleIndex and ClaimsIndex
+	FeatureRestoreIndex                         // Cluster.RestoreIndex keeps a restore from superseding an uncommitted revocation
+	FeatureFirstGeneration                      // a credential records the generation at which its account was connected
+	FeatureRenewalWindow                        // a credential records its RenewalWindow
+	FeatureUnreadableAttributes                 // an attribute that cannot be read is stored as a marker
+	FeatureLastCallsAtVoters                    // voters add users' last calls to the list of who can use what
 
-	FeatureSignInRefusal
-	FeatureWithdrawnClaims
-	FeatureLoginHandover
-	FeatureReturnUnderNewLogin
-	FeatureSubjectChangeGrace
-	FeatureFormerProvisioningTokens
-	FeatureRetiredNodes
-	FeatureSharedAccounts
-	FeatureSelfServiceTokens
-	FeatureDenyRules
-	FeatureRulesForEveryone
+	FeatureSignInRefusal            // signing out users whom the identity provider rejects
+	FeatureWithdrawnClaims          // dropping outdated groups and attributes
+	FeatureLoginHandover            // clearing a reassigned login's groups
+	FeatureReturnUnderNewLogin      // rehiring a person under a new login
+	FeatureSubjectChangeGrace       // undoing a wrong SCIM mapping
+	FeatureFormerProvisioningTokens // warnings about outdated SCIM tokens
+	FeatureRetiredNodes             // keeping MCP sessions when a node is removed
+	FeatureSharedAccounts           // shared accounts
+	FeatureDenyRules                // deny rules
+	FeatureRulesForEveryone         // rules for everyone
 
-	FeatureAllowedOrigins
-	FeatureSignInDemands
-	FeatureKeptOwnTokens
-	FeatureEditsByHand
-	FeatureDenyEveryone
-	FeatureTokensWithoutAudience
-	FeatureProbeSetting
-	FeatureEventWebhook
-	FeatureSecretClass
-	FeatureRecordedCalls
-	FeatureRegionalRequests
+	FeatureAllowedOrigins        // allowed origins for web apps
+	FeatureSignInDemands         // keeping self-service tokens when a user must sign in again
+	FeatureKeptOwnTokens         // keeping self-service tokens when their agent is edited
+	FeatureEditsByHand           // protecting manual edits from pipelines
+	FeatureDenyEveryone          // deny rules for everyone
+	FeatureTokensWithoutAudience // machine tokens without an audience
+	FeatureProbeSetting          // health probes
+	FeatureEventWebhook          // the event webhook
+	FeatureSecretClass           // redacting secrets
+	FeatureRegionalRequests      // testing a server from its own region
 
-	FeatureSessionsFollowKeys
-	FeatureRemovedNodeAllowance
-	FeatureRestrictionsByHand // the history records Edit.LeavesFiles and Edit.Implied
-	FeaturePathKeys
-	FeatureRestingAccounts
-	FeatureSlimSignIns
-	FeatureHourLongTokens
-	FeaturePublicClients // an authorization records IsPublicClient
-	FeatureEarlierCalls
-	FeatureAccountExpiry
+	FeatureSessionsFollowKeys   // moving all open sessions to a new key
+	FeatureRemovedNodeAllowance // knowing that a removed node has stopped
+	FeatureRestrictionsByHand   // the history records Edit.LeavesFiles and Edit.Implied
+	FeaturePathKeys             // sealing a key in a URL's path
+	FeatureRestingAccounts      // letting idle accounts rest
+	FeatureSlimSignIns          // storing less for each sign-in
+	FeatureHourLongTokens       // access tokens that last an hour
+	FeaturePublicClients        // an authorization records IsPublicClient
+	FeatureEarlierCalls         // rules that remember earlier calls
+	FeatureAccountExpiry        // warnings before a shared account expires
 
 	FeatureRevokedClients
 	FeatureProtectedUsers
@@ -94,32 +95,31 @@ const (
 	featureCount
 )
 
-// features has a row for each feature. A released level must never change. The text names the feature for operators, and needs a row in
-// docs/reference/upgrades.md. A feature without a text is not listed.
+// features has a row for each feature. A released level must never change. Above ReleasedLevel, a text names the feature for operators,
+// and needs a row in docs/reference/upgrades.md. A feature without a text is not listed.
 var features = [featureCount]struct {
 	level uint16
 	text  string
 }{
-	FeatureHistoryComparison:            {12, "detection of diverged Raft logs"},
-	FeatureBackupsForAllVoters:          {12, "decrypting a backup with any voter's key"},
-	FeatureBackupRecords:                {12, "warnings about overdue backups"},
-	FeatureDormantUsers:                 {12, "keeping the users of a removed identity provider"},
-	FeatureReturnToApp:                  {12, "redirecting users back to your app"},
-	FeatureFormerGroupNames:             {12, "tracking renamed groups"},
-	FeatureContactAtRefresh:             {12, "updating email addresses between sign-ins"},
-	FeatureShortAccessTokens:            {12, "shorter access tokens"},
-	FeatureRefreshTokenSuccessors:       {12, "tolerating a reused refresh token"},
-	FeatureSuspension:                   {12, "suspending users"},
-	FeatureAccountGrace:                 {12, "keeping connected accounts after a password change or deactivation"},
-	FeatureLastingBlocks:                {12, "keeping users blocked when their ids change"},
-	FeatureRetiredClients:               {12, "revoking a removed OAuth client's tokens"},
-	FeatureLastingCredentialRevocations: {12, "remembering a removed server's revocations"},
-	FeatureAdminTokenTracing:            {12, "revoking whole chains of admin tokens"},
-	FeatureRefreshTrial:                 {12, "retrying single-use refresh tokens"},
-	FeatureUnconfirmedUsers:             {12, "rechecking users after a restore"},
-	FeatureAuditHeadsByCluster:          {12, "verifying a rebuilt cluster's audit log"},
-	FeatureClosedPins:                   {12, "reviewing a pinned server's new tools"},
-	FeatureRuleEndDates:                 {12, "expiring rules"},
+	FeatureHistoryComparison:            {level: 12},
+	FeatureBackupsForAllVoters:          {level: 12},
+	FeatureBackupRecords:                {level: 12},
+	FeatureDormantUsers:                 {level: 12},
+	FeatureReturnToApp:                  {level: 12},
+	FeatureFormerGroupNames:             {level: 12},
+	FeatureContactAtRefresh:             {level: 12},
+	FeatureShortAccessTokens:            {level: 12},
+	FeatureRefreshTokenSuccessors:       {level: 12},
+	FeatureSuspension:                   {level: 12},
+	FeatureAccountGrace:                 {level: 12},
+	FeatureLastingBlocks:                {level: 12},
+	FeatureRetiredClients:               {level: 12},
+	FeatureLastingCredentialRevocations: {level: 12},
+	FeatureAdminTokenTracing:            {level: 12},
+	FeatureRefreshTrial:                 {level: 12},
+	FeatureUnconfirmedUsers:             {level: 12},
+	FeatureAuditHeadsByCluster:          {level: 12},
+	FeatureClosedPins:                   {level: 12},
 	FeatureFormerSCIMNames:              {level: 12},
 	FeatureAliasStanding:                {level: 12},
 	FeatureLastingRevocationTimes:       {level: 12},
@@ -131,40 +131,38 @@ var features = [featureCount]struct {
 	FeatureUnreadableAttributes:         {level: 12},
 	FeatureLastCallsAtVoters:            {level: 12},
 
-	FeatureSignInRefusal:            {13, "signing out users whom the identity provider rejects"},
-	FeatureWithdrawnClaims:          {13, "dropping outdated groups and attributes"},
-	FeatureLoginHandover:            {13, "clearing a reassigned login's groups"},
-	FeatureReturnUnderNewLogin:      {13, "rehiring a person under a new login"},
-	FeatureSubjectChangeGrace:       {13, "undoing a wrong SCIM mapping"},
-	FeatureFormerProvisioningTokens: {13, "warnings about outdated SCIM tokens"},
-	FeatureRetiredNodes:             {13, "keeping MCP sessions when a node is removed"},
-	FeatureSharedAccounts:           {13, "shared accounts"},
-	FeatureSelfServiceTokens:        {13, "self-service tokens"},
-	FeatureDenyRules:                {13, "deny rules"},
-	FeatureRulesForEveryone:         {13, "rules for everyone"},
+	FeatureSignInRefusal:            {level: 13},
+	FeatureWithdrawnClaims:          {level: 13},
+	FeatureLoginHandover:            {level: 13},
+	FeatureReturnUnderNewLogin:      {level: 13},
+	FeatureSubjectChangeGrace:       {level: 13},
+	FeatureFormerProvisioningTokens: {level: 13},
+	FeatureRetiredNodes:             {level: 13},
+	FeatureSharedAccounts:           {level: 13},
+	FeatureDenyRules:                {level: 13},
+	FeatureRulesForEveryone:         {level: 13},
 
-	FeatureAllowedOrigins:        {14, "allowed origins for web apps"},
-	FeatureSignInDemands:         {14, "keeping self-service tokens when a user must sign in again"},
-	FeatureKeptOwnTokens:         {14, "keeping self-service tokens when their agent is edited"},
-	FeatureEditsByHand:           {14, "protecting manual edits from pipelines"},
-	FeatureDenyEveryone:          {14, "deny rules for everyone"},
-	FeatureTokensWithoutAudience: {14, "machine tokens without an audience"},
-	FeatureProbeSetting:          {14, "health probes"},
-	FeatureEventWebhook:          {14, "the event webhook"},
-	FeatureSecretClass:           {14, "redacting secrets"},
-	FeatureRecordedCalls:         {14, "recording calls"},
-	FeatureRegionalRequests:      {14, "testing a server from its own region"},
+	FeatureAllowedOrigins:        {level: 14},
+	FeatureSignInDemands:         {level: 14},
+	FeatureKeptOwnTokens:         {level: 14},
+	FeatureEditsByHand:           {level: 14},
+	FeatureDenyEveryone:          {level: 14},
+	FeatureTokensWithoutAudience: {level: 14},
+	FeatureProbeSetting:          {level: 14},
+	FeatureEventWebhook:          {level: 14},
+	FeatureSecretClass:           {level: 14},
+	FeatureRegionalRequests:      {level: 14},
 
-	FeatureSessionsFollowKeys:   {15, "moving all open sessions to a new key"},
-	FeatureRemovedNodeAllowance: {15, "knowing that a removed node has stopped"},
+	FeatureSessionsFollowKeys:   {level: 15},
+	FeatureRemovedNodeAllowance: {level: 15},
 	FeatureRestrictionsByHand:   {level: 15},
-	FeaturePathKeys:             {15, "sealing a key in a URL's path"},
-	FeatureRestingAccounts:      {15, "letting idle accounts rest"},
-	FeatureSlimSignIns:          {15, "storing less for each sign-in"},
-	FeatureHourLongTokens:       {15, "access tokens that last an hour"},
+	FeaturePathKeys:             {level: 15},
+	FeatureRestingAccounts:      {level: 15},
+	FeatureSlimSignIns:          {level: 15},
+	FeatureHourLongTokens:       {level: 15},
 	FeaturePublicClients:        {level: 15},
-	FeatureEarlierCalls:         {15, "rules that remember earlier calls"},
-	FeatureAccountExpiry:        {15, "warnings before a shared account expires"},
+	FeatureEarlierCalls:         {level: 15},
+	FeatureAccountExpiry:        {level: 15},
 
 	FeatureRevokedClients:        {16, "remembering a revoked agent's clients"},
 	FeatureProtectedUsers:        {16, "protectedUsers by default, which stops operators from getting tokens for users"},
@@ -193,9 +191,15 @@ func (f Feature) Text() string { return features[f].text }
 // loaded its state.
 func (v View) Has(f Feature) bool { return v.UsesLevel(f.Level()) }
 
-// DescribeFeaturesAbove returns the texts of the features that a cluster lacks while it is held at a level.
+// OlderFeaturesText stands for the features up to ReleasedLevel, which are not listed singly.
+const OlderFeaturesText = "some features and protections of earlier releases, until the nodes that are down have started or are removed"
+
+// DescribeFeaturesAbove returns the texts of the features that a cluster lacks while it uses a level.
 func DescribeFeaturesAbove(level uint16) []string {
 	var texts []string
+	if level < ReleasedLevel {
+		texts = append(texts, OlderFeaturesText)
+	}
 	for _, f := range features {
 		if f.level > level && f.text != "" {
 			texts = append(texts, f.text)

@@ -24,6 +24,9 @@ func TestEveryFeatureIsAvailableOnlyFromItsCompatibilityLevel(t *testing.T) {
 			put(tx, tableLevel, &levelInUse{Level: level})
 		}
 		unavailable := DescribeFeaturesAbove(level)
+		if got, want := slices.Contains(unavailable, OlderFeaturesText), level < ReleasedLevel; got != want {
+			t.Errorf("at level %d, the older features are listed as unavailable: %v, want %v", level, got, want)
+		}
 		for f := range featureCount {
 			has, text := tx.view().Has(f), features[f].text
 			if want := level >= f.Level(); has != want {

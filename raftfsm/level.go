@@ -21,7 +21,8 @@ const (
 	Level uint16 = 16
 	// ReleasedLevel is the level of the previous release, the only one from which a rolling upgrade is promised.
 	ReleasedLevel uint16 = 15
-	// OldestLevel is the lowest level at which a cluster can be held. It is that of 0.4.0.
+	// OldestLevel is that of 0.4.0, and the level in use until a cluster first raises it. A stopped cluster that is started with this
+	// version keeps its level until every node has started or been removed.
 	OldestLevel uint16 = 11
 	// AnyLevel is the level of the first release. Only the commands that a cluster needs to elect a leader, record an upgrade, remove an
 	// old member and revoke access have it. All other commands have at least OldestLevel, so older fields need no tags.

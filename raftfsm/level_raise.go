@@ -2,7 +2,7 @@ package raftfsm
 
 import "github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 
-// The levels at which tests hold a cluster. Other code asks View.Has for a Feature.
+// The levels at which tests keep a cluster. Other code asks View.Has for a Feature.
 const (
 	Level12 uint16 = 12
 	Level13 uint16 = 13

@@ -81,7 +81,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: The leader does not report risks
-      description: 'Run `sallyport doctor`, and look for the job "count risks". A leader of 0.4.0 does not have that job.'
+      description: 'Run `sallyport doctor`, and look for the job "count risks".'
   - alert: SallyportNodeUnexamined
     expr: max by (job) (max_over_time(sallyport_unexamined_nodes[2m])) > 0
     for: 15m

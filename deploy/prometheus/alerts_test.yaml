@@ -182,4 +182,4 @@ tests:
     - exp_labels: {severity: warning, job: sallyport}
       exp_annotations:
         summary: The leader does not report risks
-        description: 'Run `sallyport doctor`, and look for the job "count risks". A leader of 0.4.0 does not have that job.'
+        description: 'Run `sallyport doctor`, and look for the job "count risks".'

@@ -107,17 +107,12 @@ type Node struct {
 	IdleTimeout time.Duration
 	// MemoryBudget is the memory that MCP calls may take together. Zero derives it from the memory limit.
 	MemoryBudget Size
-	// CompatibleWith is empty or one of Releases. While it is set, the cluster writes only what that release can read.
+	// CompatibleWith is empty or PreviousRelease. While it is set, the cluster writes only what that release can read.
 	CompatibleWith string
 }
 
 // PreviousRelease is the release from which a rolling upgrade starts. Its command level is raftfsm.ReleasedLevel.
 const PreviousRelease = "0.8.0"
-
-// Releases returns the command level of each release at which a cluster can be held.
-func Releases() map[string]uint16 {
-	return map[string]uint16{"0.4.0": 11, "0.5.0": 12, "0.6.0": 13, "0.7.0": 14, PreviousRelease: 15}
-}
 
 // The values of AuditFsync.
 const (
@@ -293,7 +288,7 @@ func AddFlags(to *pflag.FlagSet) *Settings {
 		"after SIGTERM, keep serving for this long while /readyz fails, so that load balancers notice (default: none)",
 	)
 	flags.StringVar(&d.CompatibleWith, "compatible-with", d.CompatibleWith,
-		"allow a downgrade by keeping the cluster's data readable by release `VERSION`, such as "+PreviousRelease)
+		"allow a downgrade by keeping the cluster's data readable by the previous release, whose `VERSION` is "+PreviousRelease)
 	to.AddFlagSet(flags)
 	return s
 }

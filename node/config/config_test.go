@@ -87,7 +87,7 @@ func TestFlagsOverrideTheEnvironmentWhichOverridesTheFile(t *testing.T) {
 				n.ClusterAdvertise, n.GossipAdvertise = "node-a.example:7443", "[2001:db8::1]:7444"
 			},
 		},
-		"a version":      {file: "data-dir: d\ncompatible-with: 0.4.0\n", want: func(n *Node) { n.CompatibleWith = "0.4.0" }},
+		"a version":      {file: "data-dir: d\ncompatible-with: 0.8.0\n", want: func(n *Node) { n.CompatibleWith = "0.8.0" }},
 		"no ops address": {args: []string{"--data-dir", "d", "--ops-listen", ""}, want: func(n *Node) { n.OpsListen = "" }},
 	}
 	for name, test := range tests {
@@ -125,7 +125,7 @@ func TestInvalidSettingsAreRefused(t *testing.T) {
 		want    string
 	}{
 		"small memory budget":    {args: []string{"--data-dir=d", "--memory-budget=10MiB"}, want: "must be at least 64MiB"},
-		"too old a release":      {args: []string{"--data-dir=d", "--compatible-with=0.3.0"}, want: "is not the previous release, 0.8.0"},
+		"too old a release":      {args: []string{"--data-dir=d", "--compatible-with=0.7.0"}, want: "finish the upgrade under 0.8.0 first"},
 		"unknown setting":        {file: "data-dir: d\nlisten: :1\nlistn: :2\n", want: `:3:1: unknown setting "listn"`},
 		"duplicate setting":      {file: "data-dir: d\ndata-dir: e\n", want: ":2:1: "},
 		"wrong type":             {file: "data-dir: d\nbootstrap: [1]\n", want: `:2:1: bootstrap: takes one value`},

@@ -226,8 +226,9 @@ func (n Node) validateLimits() error {
 	if n.AuditRetention < 0 || (n.AuditRetention > 0 && n.AuditRetention < 24*time.Hour) {
 		found = append(found, fmt.Errorf("audit-retention %s: must be at least 24h, or 0 for never", n.AuditRetention))
 	}
-	if _, ok := Releases()[n.CompatibleWith]; n.CompatibleWith != "" && !ok {
-		found = append(found, fmt.Errorf("compatible-with %q: is not the previous release, %s", n.CompatibleWith, PreviousRelease))
+	if n.CompatibleWith != "" && n.CompatibleWith != PreviousRelease {
+		found = append(found, fmt.Errorf("compatible-with %q: is not the previous release, %s: if the cluster is held at an older one, "+
+			"finish the upgrade under %[2]s first, by running it on every node without this setting", n.CompatibleWith, PreviousRelease))
 	}
 	if n.Preset != "one-region" && n.Preset != "many-regions" {
 		found = append(found, fmt.Errorf("preset %q: is not one-region or many-regions", n.Preset))

@@ -94,8 +94,8 @@ func (n *Node) listenCluster(ctx context.Context) error {
 		return fmt.Errorf("listen for gossip: %w: give another --gossip-listen", err)
 	}
 	n.self = cluster.Self{Region: n.cfg.Region, URL: n.url, Version: n.version, Level: raftfsm.Level}
-	if level, isHeld := config.Releases()[n.cfg.CompatibleWith]; isHeld {
-		n.self.Level = level
+	if n.cfg.CompatibleWith != "" {
+		n.self.Level = raftfsm.ReleasedLevel
 	}
 	n.finder = addresses.Finder{
 		Cluster: addresses.Listener{Bound: conn.LocalAddr().String(), Advertised: n.cfg.ClusterAdvertise},

@@ -131,18 +131,19 @@ func printExposed(t *table, credentials []string, isCompromised bool) {
 // hasOnlyRecords is set if some audit records are known to exist only on the member's disk.
 func describeSessions(id string, before wire.Status, isCompromised, hasOnlyRecords bool) []string {
 	const ended = "all MCP sessions end within seconds, and many clients must then be restarted"
-	switch {
-	case isCompromised:
+	if isCompromised {
 		return []string{ended}
-	case before.PendingUpgrade != nil:
-		return []string{"the upgrade was not finished, so " + ended}
+	}
+	var lines []string
+	if before.PendingUpgrade.LacksOlderFeatures() {
+		lines = append(lines, "if the unfinished upgrade began at 0.5.0 or older, "+ended)
 	}
 	advice := "wipe the node's disk"
 	if hasOnlyRecords {
 		advice = "guard the node's disk"
 	}
-	return []string{
-		advice + ", because its session key is still in use, and can decrypt cookies and forge session ids",
-		"if the disk may be in other hands, run `sallyport node remove " + id + " --compromised`, which ends all sessions",
-	}
+	return append(lines,
+		advice+", because its session key is still in use, and can decrypt cookies and forge session ids",
+		"if the disk may be in other hands, run `sallyport node remove "+id+" --compromised`, which ends all sessions",
+	)
 }

@@ -13,7 +13,7 @@ func pendingUpgradeNote(t *table, pending *wire.PendingUpgrade) {
 		return
 	}
 	t.line("NOTE     upgrade " + describeHold(pending))
-	t.line("         Unavailable until every node runs the new version without --compatible-with:")
+	t.line("         Unavailable until each of these nodes runs the new version without --compatible-with, or is removed:")
 	for _, feature := range pending.Unavailable {
 		t.line("         - " + feature)
 	}
