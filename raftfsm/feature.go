@@ -14,13 +14,11 @@ type Feature int
 // The features, grouped by level. Those of the newest level are described in the table below, in the order in which operators see them.
 const (
 	FeatureHistoryComparison            Feature = iota
-	FeatureBackupsForAllVoters                  // decrypting a backup with any voter's key
+	FeatureBackupsForAllVoters                  // voters publish the keys for which others encrypt backups
 	FeatureBackupRecords                        // warnings about overdue backups
 	FeatureDormantUsers                         // keeping the users of a removed identity provider
-	FeatureReturnToApp                          // redirecting users back to your app
 	FeatureFormerGroupNames                     // tracking renamed groups
 	FeatureContactAtRefresh                     // updating email addresses between sign-ins
-	FeatureShortAccessTokens                    // shorter access tokens
 	FeatureRefreshTokenSuccessors               // tolerating a reused refresh token
 	FeatureSuspension                           // suspending users
 	FeatureAccountGrace                         // keeping connected accounts after a password change or deactivation
@@ -40,8 +38,6 @@ const (
 	FeatureRestoreIndex                         // Cluster.RestoreIndex keeps a restore from superseding an uncommitted revocation
 	FeatureFirstGeneration                      // a credential records the generation at which its account was connected
 	FeatureRenewalWindow                        // a credential records its RenewalWindow
-	FeatureUnreadableAttributes                 // an attribute that cannot be read is stored as a marker
-	FeatureLastCallsAtVoters                    // voters add users' last calls to the list of who can use what
 
 	FeatureSignInRefusal            // signing out users whom the identity provider rejects
 	FeatureWithdrawnClaims          // dropping outdated groups and attributes
@@ -62,8 +58,6 @@ const (
 	FeatureTokensWithoutAudience // machine tokens without an audience
 	FeatureProbeSetting          // health probes
 	FeatureEventWebhook          // the event webhook
-	FeatureSecretClass           // redacting secrets
-	FeatureRegionalRequests      // testing a server from its own region
 
 	FeatureSessionsFollowKeys   // moving all open sessions to a new key
 	FeatureRemovedNodeAllowance // knowing that a removed node has stopped
@@ -71,7 +65,6 @@ const (
 	FeaturePathKeys             // sealing a key in a URL's path
 	FeatureRestingAccounts      // letting idle accounts rest
 	FeatureSlimSignIns          // storing less for each sign-in
-	FeatureHourLongTokens       // access tokens that last an hour
 	FeaturePublicClients        // an authorization records IsPublicClient
 	FeatureEarlierCalls         // rules that remember earlier calls
 	FeatureAccountExpiry        // warnings before a shared account expires
@@ -105,10 +98,8 @@ var features = [featureCount]struct {
 	FeatureBackupsForAllVoters:          {level: 12},
 	FeatureBackupRecords:                {level: 12},
 	FeatureDormantUsers:                 {level: 12},
-	FeatureReturnToApp:                  {level: 12},
 	FeatureFormerGroupNames:             {level: 12},
 	FeatureContactAtRefresh:             {level: 12},
-	FeatureShortAccessTokens:            {level: 12},
 	FeatureRefreshTokenSuccessors:       {level: 12},
 	FeatureSuspension:                   {level: 12},
 	FeatureAccountGrace:                 {level: 12},
@@ -128,8 +119,6 @@ var features = [featureCount]struct {
 	FeatureRestoreIndex:                 {level: 12},
 	FeatureFirstGeneration:              {level: 12},
 	FeatureRenewalWindow:                {level: 12},
-	FeatureUnreadableAttributes:         {level: 12},
-	FeatureLastCallsAtVoters:            {level: 12},
 
 	FeatureSignInRefusal:            {level: 13},
 	FeatureWithdrawnClaims:          {level: 13},
@@ -150,8 +139,6 @@ var features = [featureCount]struct {
 	FeatureTokensWithoutAudience: {level: 14},
 	FeatureProbeSetting:          {level: 14},
 	FeatureEventWebhook:          {level: 14},
-	FeatureSecretClass:           {level: 14},
-	FeatureRegionalRequests:      {level: 14},
 
 	FeatureSessionsFollowKeys:   {level: 15},
 	FeatureRemovedNodeAllowance: {level: 15},
@@ -159,7 +146,6 @@ var features = [featureCount]struct {
 	FeaturePathKeys:             {level: 15},
 	FeatureRestingAccounts:      {level: 15},
 	FeatureSlimSignIns:          {level: 15},
-	FeatureHourLongTokens:       {level: 15},
 	FeaturePublicClients:        {level: 15},
 	FeatureEarlierCalls:         {level: 15},
 	FeatureAccountExpiry:        {level: 15},

@@ -155,44 +155,44 @@ func TestArchiveWithAlteredOrUnexpectedEntriesIsRefused(t *testing.T) {
 	}{
 		"as it is": {func(e []entry) []entry { return e }, nil, ""},
 		"a changed state": {
-			func(e []entry) []entry { e[4].content[30] ^= 1; return e }, backup.ErrDamaged, "state.snap does not match its checksum",
+			func(e []entry) []entry { e[5].content[30] ^= 1; return e }, backup.ErrDamaged, "state.snap does not match its checksum",
 		},
 		"a changed keyring": {
-			func(e []entry) []entry { e[1].content[30] ^= 1; return e }, backup.ErrDamaged, "keyrings/control does not match",
+			func(e []entry) []entry { e[2].content[30] ^= 1; return e }, backup.ErrDamaged, "keyrings/control does not match",
 		},
-		"a changed keyring, summed": {func(e []entry) []entry { e[1].content[30] ^= 1; return fixSums(e) }, crypto.ErrDamagedKeyring, ""},
+		"a changed keyring, summed": {func(e []entry) []entry { e[2].content[30] ^= 1; return fixSums(e) }, crypto.ErrDamagedKeyring, ""},
 		"a changed state, summed": {
-			func(e []entry) []entry { e[4].content[30] ^= 1; return fixSums(e) }, backup.ErrForged,
+			func(e []entry) []entry { e[5].content[30] ^= 1; return fixSums(e) }, backup.ErrForged,
 			"does not match the content",
 		},
 		"another index":                {meta(func(m *backup.Meta) { m.Index++ }), backup.ErrForged, ""},
-		"another cluster":              {meta(func(m *backup.Meta) { m.Cluster = "c2" }), backup.ErrForged, ""},
+		"another cluster":              {meta(func(m *backup.Meta) { m.Cluster = "c2" }), crypto.ErrDamagedKeyring, ""},
 		"a later time":                 {meta(func(m *backup.Meta) { m.Time = m.Time.Add(time.Hour) }), backup.ErrForged, ""},
-		"the state of another archive": {func(e []entry) []entry { e[4].content = theirs[4].content; return fixSums(e) }, backup.ErrForged, ""},
-		"the seal of another archive":  {func(e []entry) []entry { e[5].content = theirs[5].content; return fixSums(e) }, backup.ErrForged, ""},
-		"the sums of another archive":  {func(e []entry) []entry { e[5].content = theirs[5].content; return e }, backup.ErrDamaged, "checksum"},
+		"the state of another archive": {func(e []entry) []entry { e[5].content = theirs[5].content; return fixSums(e) }, backup.ErrForged, ""},
+		"the seal of another archive":  {func(e []entry) []entry { e[6].content = theirs[6].content; return fixSums(e) }, backup.ErrForged, ""},
+		"the sums of another archive":  {func(e []entry) []entry { e[6].content = theirs[6].content; return e }, backup.ErrDamaged, "checksum"},
 		"no seal": {
-			func(e []entry) []entry { e[5].content = e[5].content[:bytes.IndexByte(e[5].content, '#')]; return e }, backup.ErrDamaged, "one seal",
+			func(e []entry) []entry { e[6].content = e[6].content[:bytes.IndexByte(e[6].content, '#')]; return e }, backup.ErrDamaged, "one seal",
 		},
 		"two seals": {
-			func(e []entry) []entry { e[5].content = append(e[5].content, "# seal QQ==\n"...); return e }, backup.ErrDamaged, "one seal",
+			func(e []entry) []entry { e[6].content = append(e[6].content, "# seal QQ==\n"...); return e }, backup.ErrDamaged, "one seal",
 		},
 		"a sum more": {
-			func(e []entry) []entry { e[5].content = append([]byte("00  x\n"), e[5].content...); return e }, backup.ErrDamaged, "",
+			func(e []entry) []entry { e[6].content = append([]byte("00  x\n"), e[6].content...); return e }, backup.ErrDamaged, "",
 		},
-		"no sums": {func(e []entry) []entry { return e[:5] }, backup.ErrDamaged, "SHA256SUMS is missing"},
+		"no sums": {func(e []entry) []entry { return e[:6] }, backup.ErrDamaged, "SHA256SUMS is missing"},
 		"no state": {
-			func(e []entry) []entry { return append(e[:4:4], e[5]) }, backup.ErrDamaged, `"SHA256SUMS" where state.snap`,
+			func(e []entry) []entry { return append(e[:5:5], e[6]) }, backup.ErrDamaged, `"SHA256SUMS" where state.snap`,
 		},
 		"no keyring": {
-			func(e []entry) []entry { return append(e[:1:1], e[2:]...) }, backup.ErrDamaged, "where keyrings/control",
+			func(e []entry) []entry { return append(e[:2:2], e[3:]...) }, backup.ErrDamaged, "where keyrings/control",
 		},
 		"an entry twice": {func(e []entry) []entry { return append(e[:1:1], e...) }, backup.ErrDamaged, ""},
 		"an entry more": {
 			func(e []entry) []entry { return append(e, extra(tar.Header{Name: "more"}, "x")) }, backup.ErrDamaged, `unexpected entry "more"`,
 		},
-		"another order":    {func(e []entry) []entry { e[1], e[2] = e[2], e[1]; return fixSums(e) }, backup.ErrDamaged, "was expected"},
-		"a path upwards":   {renamed(1, "../keyrings/control"), backup.ErrDamaged, "was expected"},
+		"another order":    {func(e []entry) []entry { e[2], e[3] = e[3], e[2]; return fixSums(e) }, backup.ErrDamaged, "was expected"},
+		"a path upwards":   {renamed(2, "../keyrings/control"), backup.ErrDamaged, "was expected"},
 		"an absolute path": {renamed(0, "/meta.json"), backup.ErrDamaged, "was expected"},
 		"a link": {func(e []entry) []entry {
 			e[0] = extra(tar.Header{Name: "meta.json", Typeflag: tar.TypeSymlink, Linkname: "/etc/passwd"}, "")
@@ -209,13 +209,13 @@ func TestArchiveWithAlteredOrUnexpectedEntriesIsRefused(t *testing.T) {
 		"a large meta": {
 			func(e []entry) []entry { e[0].content = bytes.Repeat([]byte(" "), 2<<20); return e }, backup.ErrDamaged, "more than the",
 		},
-		"a large keyring": {func(e []entry) []entry { e[1].content = make([]byte, 1<<20); return e }, backup.ErrDamaged, "more than the"},
+		"a large keyring": {func(e []entry) []entry { e[2].content = make([]byte, 1<<20); return e }, backup.ErrDamaged, "more than the"},
 		"a later format": {
 			meta(func(m *backup.Meta) { m.Format = 3 }), format.ErrVersion, "later version of sallyport (format 3; this version knows 2)",
 		},
-		"no format":        {text(`"format": 1`, `"other": 1`), backup.ErrNoBackup, "names no format"},
+		"no format":        {text(`"format": 2`, `"other": 1`), backup.ErrNoBackup, "names no format"},
 		"no JSON":          {func(e []entry) []entry { e[0].content = []byte("{"); return e }, backup.ErrDamaged, "meta.json"},
-		"an unknown field": {text(`"format": 1`, `"format": 1, "more": 1`), format.ErrVersion, "more"},
+		"an unknown field": {text(`"format": 2`, `"format": 2, "more": 1`), format.ErrVersion, "more"},
 		"a repeated field": {text(`"index"`, `"cluster": "c1", "index"`), backup.ErrDamaged, "cluster"},
 		"a keyring twice": {
 			meta(func(m *backup.Meta) { m.Keyrings = append(m.Keyrings, m.Keyrings[2]) }), backup.ErrDamaged, "listed twice",
@@ -305,16 +305,16 @@ func TestArchivesOfALaterVersionAreRefused(t *testing.T) {
 		says   string
 	}{
 		"archive": {
-			replace(0, `"format": 1`, `"format": 3`), "the archive was written by a later version of sallyport (format 3; this version knows 2)",
+			replace(0, `"format": 2`, `"format": 3`), "the archive was written by a later version of sallyport (format 3; this version knows 2)",
 		},
-		"field of meta": {replace(0, `"format": 1`, `"format": 1, "zone": "a"`), "meta.json was written by a later version of sallyport"},
+		"field of meta": {replace(0, `"format": 2`, `"format": 2, "zone": "a"`), "meta.json was written by a later version of sallyport"},
 		"type in meta":  {replace(0, `"node": "n1"`, `"node": {"id": "n1"}`), "meta.json was written by a later version of sallyport"},
 		"keyring": {
-			func(e []entry) { e[1].content[0]++ },
+			func(e []entry) { e[2].content[0]++ },
 			`keyring "control": the encrypted data was written by a later version of sallyport (format 2; this version knows 1)`,
 		},
 		"state": {
-			replace(4, "state-2\n", "state-3\n"), "was written by a later version of sallyport (format 3; this version knows 2)",
+			replace(5, "state-2\n", "state-3\n"), "was written by a later version of sallyport (format 3; this version knows 2)",
 		},
 		"value in a state": {nil, "was written by a later version of sallyport (format 2; this version knows 1)"},
 	} {
@@ -388,8 +388,6 @@ func FuzzVerify(f *testing.F) {
 	s := newSample(f, 2)
 	f.Add(s.content)
 	f.Add(s.content[:100])
-	s.raiseLevel(f)
-	f.Add(s.content)
 	f.Add([]byte("\x1f\x8b"))
 	f.Fuzz(func(t *testing.T, content []byte) {
 		a, err := backup.Verify(bytes.NewReader(content))
@@ -409,7 +407,6 @@ func FuzzVerify(f *testing.F) {
 // because its inputs already fail the checksum test.
 func FuzzEntries(f *testing.F) {
 	s := newSample(f, 2)
-	s.raiseLevel(f)
 	whole := unpack(f, s.content)
 	for i, e := range whole {
 		f.Add(uint8(i), e.content)

@@ -30,9 +30,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// The formats of archives. This version reads and writes both.
+// The formats of archives. This version reads both, and writes FormatAllVoters.
 const (
-	// FormatOneKey is written until the cluster has raftfsm.FeatureBackupsForAllVoters, because version 0.4.0 reads no other.
+	// FormatOneKey is that of 0.4.0 and older. It opens only with the key-encryption key of the voter that saved it.
 	FormatOneKey = 1
 	// FormatAllVoters opens with the key-encryption key of any voter.
 	FormatAllVoters = 2

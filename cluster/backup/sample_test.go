@@ -78,14 +78,6 @@ func newSample(t testing.TB, records int) *sample {
 	return s
 }
 
-// raiseLevel upgrades the sample's state to a later version of the Raft commands, and writes the archive again. The archive then has the
-// newer format backup.FormatAllVoters, which any voter's key can decrypt.
-func (s *sample) raiseLevel(t testing.TB) {
-	t.Helper()
-	s.apply(t, &raftfsm.RaiseLevel{Time: 1, Level: raftfsm.Level12})
-	s.content = s.write(t)
-}
-
 func (s *sample) apply(t testing.TB, c raftfsm.Command) {
 	t.Helper()
 	data, err := raftfsm.Encode(c, raftfsm.RequestID{})

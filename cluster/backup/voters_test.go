@@ -98,21 +98,9 @@ func TestBackupCanBeDecryptedByEveryCurrentVoterAndNoOtherNode_Long(t *testing.T
 	}
 }
 
-func TestArchivesKeepTheOlderFormatUntilAllNodesSupportTheNewOne(t *testing.T) {
-	s := newSample(t, 1)
-	entries := unpack(t, s.content)
-	if metaOf(s.content).Format != 1 || entries[1].Name != "keyrings/control" || bytes.Contains(entries[0].content, []byte("voters")) {
-		t.Errorf("the archive begins with %s and %s, want format 1", entries[0].content, entries[1].Name)
-	}
-	s.raiseLevel(t)
-	if err := s.open(s.content); err != nil || metaOf(s.content).Format != 2 {
-		t.Errorf("the archive has format %d (err %v), want 2", metaOf(s.content).Format, err)
-	}
-}
-
 func TestArchiveMetadataReportsThatItsKeysAreOutdatedAfterAVoterJoinsOrLeaves(t *testing.T) {
 	s := newSample(t, 1)
-	s.raiseLevel(t)
+	s.apply(t, &raftfsm.RaiseLevel{Time: 1, Level: raftfsm.Level12})
 	s.apply(t, &raftfsm.PutJoinToken{Token: raftfsm.JoinToken{ID: "j", Role: raftfsm.RoleVoter, ExpireTime: 9, PublicKey: make([]byte, 32)}})
 	s.apply(t, &raftfsm.AdmitNode{TokenID: "j", Wrapped: map[string][]byte{raftfsm.KeyringControl: {1}}, Node: raftfsm.Node{
 		ID: "n2", Role: raftfsm.RoleVoter, Region: "eu", ClusterAddr: "n2:7443", WrapKey: []byte{2}, KeyHash: [32]byte{2}, Level: raftfsm.Level,
@@ -129,7 +117,6 @@ func TestArchiveMetadataReportsThatItsKeysAreOutdatedAfterAVoterJoinsOrLeaves(t 
 // Edges and anyone who reads an archive know a voter's public key, so that key alone must not be enough to write an accepted archive.
 func TestArchiveCannotBeForgedWithOnlyAVotersPublicKey(t *testing.T) {
 	s := newSample(t, 1)
-	s.raiseLevel(t)
 	genuine := must(s.kek.BackupRecipient("c1"))
 	for name, c := range map[string]struct {
 		proof crypto.Secret

@@ -16,6 +16,7 @@ import (
 
 	"github.com/klauspost/compress/gzip"
 
+	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -64,8 +65,9 @@ func (w *Writer) prepare(ctx context.Context, c Content) error {
 		return fmt.Errorf("the snapshot is at index %d, but the view at %d", c.Snapshot.Index(), c.View.Index())
 	}
 	w.meta = Meta{
-		Format: FormatOneKey, Cluster: cluster.ID, Incarnation: cluster.Incarnation, Index: c.View.Index(), Records: CountRecords(c.View),
+		Format: FormatAllVoters, Cluster: cluster.ID, Incarnation: cluster.Incarnation, Index: c.View.Index(), Records: CountRecords(c.View),
 		Time: c.Time.UTC().Truncate(time.Second), Node: c.Node, Version: c.Version, KEK: c.KEK.ID(), WrappedKEK: c.WrappedKEK,
+		Exposed: keyrings.HasValuesForRemovedVoter(c.View),
 	}
 	if err := w.wrapKeyrings(c); err != nil {
 		return err

@@ -10,21 +10,17 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// wrapKeyrings chooses the archive's format, and prepares its entries for keys and keyrings.
-func (w *Writer) wrapKeyrings(c Content) (err error) {
+// wrapKeyrings prepares the archive's entries for keys and keyrings.
+func (w *Writer) wrapKeyrings(c Content) error {
 	rings := slices.SortedFunc(slices.Values(c.Keyrings), func(a, b *crypto.Keyring) int { return strings.Compare(a.Name(), b.Name()) })
 	i := slices.IndexFunc(rings, func(k *crypto.Keyring) bool { return k.Name() == raftfsm.KeyringControl })
 	if i < 0 {
 		return fmt.Errorf("keyring %q is missing", raftfsm.KeyringControl)
 	}
 	w.control = rings[i]
-	archiveKey := c.KEK
-	if c.View.Has(raftfsm.FeatureBackupsForAllVoters) {
-		w.meta.Format = FormatAllVoters
-		w.meta.Exposed = keyrings.HasValuesForRemovedVoter(c.View)
-		if archiveKey, err = w.newArchiveKey(c); err != nil {
-			return err
-		}
+	archiveKey, err := w.newArchiveKey(c)
+	if err != nil {
+		return err
 	}
 	for _, k := range rings {
 		w.wrapped[dirKeyrings+k.Name()], err = k.Wrap(archiveKey)
@@ -75,7 +71,7 @@ func (w *Writer) findRecipient(c Content, node string) (VoterKey, crypto.BackupR
 }
 
 // AreKeysSettled reports whether an archive that node made now would open for every voter, and reveal nothing to a removed one. Without
-// raftfsm.FeatureBackupsForAllVoters, there is nothing to wait for.
+// raftfsm.FeatureBackupsForAllVoters, voters cannot publish their keys, so there is nothing to wait for.
 func AreKeysSettled(v raftfsm.View, node string) bool {
 	if !v.Has(raftfsm.FeatureBackupsForAllVoters) {
 		return true

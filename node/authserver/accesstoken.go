@@ -90,7 +90,7 @@ type privateClaims struct {
 }
 
 // compactClaims replace ownClaims in the token of an authorization, whose subject is its user. Desktop clients keep their id and tokens
-// in one Windows credential, which holds 1,280 characters. Nodes below level 12 find no agent in such a token, and refuse it.
+// in one Windows credential, which holds 1,280 characters.
 type compactClaims struct {
 	Authorization string `json:"id"`
 	Agent         string `json:"agent"`
@@ -146,7 +146,7 @@ func (s *Server) sign(ctx context.Context, view raftfsm.View, t *AccessToken) (s
 	}
 	// The comparison keeps the compact form from dropping a claim, also one that is added later.
 	compact := privateClaims{Compact: &compactClaims{Authorization: t.Authorization, Agent: t.Agent, Session: t.Session, Index: t.Index}}
-	if t.Authorization != "" && view.Has(raftfsm.FeatureShortAccessTokens) && reflect.DeepEqual(compact.expand(subject), claims.Own) {
+	if t.Authorization != "" && reflect.DeepEqual(compact.expand(subject), claims.Own) {
 		claims.privateClaims = compact
 		claims.Client = shortClientID(t.Client)
 	}

@@ -60,18 +60,15 @@ func TestAccessTokenLifetimeFollowsTheSettings(t *testing.T) {
 	}
 }
 
-func TestOnlySignedInClientsOfAnUpgradedClusterGetAnHourByDefault(t *testing.T) {
-	upgraded := raftfsm.FeatureHourLongTokens.Level()
-	for level, signedIn := range map[uint16]int64{upgraded - 1: 600, upgraded: 3600} {
-		f := newFixtureAt(t, level)
-		f.put("long", Subject{User: "corp#alice", Expires: f.time().Add(24 * time.Hour)})
-		app := f.redeem(f.approve(nil), nil).wants(t, "")
-		refreshed := f.renew(app.RefreshToken, nil).wants(t, "")
-		agent, exchanged := f.postToken(f.credentialsFields()).wants(t, ""), f.exchangeFor("long", nil).wants(t, "")
-		got := []int64{app.ExpiresIn, refreshed.ExpiresIn, agent.ExpiresIn, exchanged.ExpiresIn}
-		if want := []int64{signedIn, signedIn, 600, 600}; !slices.Equal(got, want) {
-			t.Errorf("at level %d, the tokens last %v seconds, want %v", level, got, want)
-		}
+func TestOnlySignedInClientsGetAnHourByDefault(t *testing.T) {
+	f := newFixture(t)
+	f.put("long", Subject{User: "corp#alice", Expires: f.time().Add(24 * time.Hour)})
+	app := f.redeem(f.approve(nil), nil).wants(t, "")
+	refreshed := f.renew(app.RefreshToken, nil).wants(t, "")
+	agent, exchanged := f.postToken(f.credentialsFields()).wants(t, ""), f.exchangeFor("long", nil).wants(t, "")
+	got := []int64{app.ExpiresIn, refreshed.ExpiresIn, agent.ExpiresIn, exchanged.ExpiresIn}
+	if want := []int64{3600, 3600, 600, 600}; !slices.Equal(got, want) {
+		t.Errorf("the tokens last %v seconds, want %v", got, want)
 	}
 }
 

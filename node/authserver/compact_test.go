@@ -58,31 +58,22 @@ func sizeOfSignIn(t *testing.T, metadataBytes int, auth string) int {
 	return len(stored)
 }
 
-func TestCompactTokensAreIssuedOnlyOnceEveryNodeSupportsThem(t *testing.T) {
-	for _, isUpgraded := range []bool{false, true} {
-		f := newFixtureAt(t, raftfsm.OldestLevel)
-		f.settings(func(s *raftfsm.Settings) { s.Registration = true })
-		if isUpgraded {
-			f.state.RaiseLevel()
+func TestCompactTokenOmitsItsClientsIDButOnlyThatClientRevokesIt(t *testing.T) {
+	f := newFixture(t)
+	f.settings(func(s *raftfsm.Settings) { s.Registration = true })
+	client, other := f.registered(publicClient), f.registered(publicClient)
+	got := f.redeem(f.approve(client), client).wants(t, "")
+	payload, _ := base64.RawURLEncoding.DecodeString(strings.Split(got.AccessToken, ".")[1])
+	for _, long := range []string{`"sallyport":{"agent":"interactive","user":"corp#alice"`, client["client_id"]} {
+		if strings.Contains(string(payload), long) {
+			t.Errorf("the payload %s has %s, want the compact form", payload, long)
 		}
-		client, other := f.registered(publicClient), f.registered(publicClient)
-		got := f.redeem(f.approve(client), client).wants(t, "")
-		payload, _ := base64.RawURLEncoding.DecodeString(strings.Split(got.AccessToken, ".")[1])
-		for _, old := range []string{`"sallyport":{"agent":"interactive","user":"corp#alice"`, client["client_id"]} {
-			if has := strings.Contains(string(payload), old); has == isUpgraded {
-				t.Errorf("upgraded: %t; the payload %s has %s: %t", isUpgraded, payload, old, has)
-			}
-		}
-		if !isUpgraded {
-			// Finish the cluster's upgrade now, to check that an access token issued in the older format stays valid.
-			f.state.RaiseLevel()
-		}
-		authorization := f.accessToken(got).Authorization
-		for _, revoker := range []string{other["client_id"], client["client_id"]} {
-			f.post(PathRevoke, valuesOf(map[string]string{"client_id": revoker, "token": got.AccessToken})).wants(t, "")
-			if _, remains := f.state.Read().Authorization(authorization); remains == (revoker == client["client_id"]) {
-				t.Errorf("upgraded: %t; the authorization remains: %t; want only its own client to revoke it", isUpgraded, remains)
-			}
+	}
+	authorization := f.accessToken(got).Authorization
+	for _, revoker := range []string{other["client_id"], client["client_id"]} {
+		f.post(PathRevoke, valuesOf(map[string]string{"client_id": revoker, "token": got.AccessToken})).wants(t, "")
+		if _, remains := f.state.Read().Authorization(authorization); remains == (revoker == client["client_id"]) {
+			t.Errorf("the authorization remains: %t; want only its own client to revoke it", remains)
 		}
 	}
 }

@@ -305,11 +305,11 @@ func (a *Admin) serveAudit(w http.ResponseWriter, r *http.Request) {
 	WriteProblem(w, http.StatusServiceUnavailable, "no voter can be reached, and only voters read the cluster's audit logs: try again later")
 }
 
-// serveReach lets a voter list who can use what, because only voters may ask the nodes for users' last calls. Without a voter whose release
-// does that, an edge answers itself, and the list says which calls it lacks.
+// serveReach lets a voter list who can use what, because only voters may ask the nodes for users' last calls. Without a healthy voter,
+// an edge answers itself, and the list says which calls it lacks.
 func (a *Admin) serveReach(w http.ResponseWriter, r *http.Request) {
 	for _, m := range a.cluster.Members() {
-		if !a.IsVoter() && m.Voter && m.Healthy() && m.Record.Level >= raftfsm.FeatureLastCallsAtVoters.Level() {
+		if !a.IsVoter() && m.Voter && m.Healthy() {
 			a.Proxy(m.Record.ID, "the voter that was asked for the list did not respond: repeat the request").ServeHTTP(w, r)
 			return
 		}

@@ -40,10 +40,9 @@ func (r *Router) isInside(u *raftfsm.Upstream) bool {
 	return r == nil || len(u.Regions) == 0 || keyrings.MayOpen(u.Regions, r.Cluster.Region())
 }
 
-// CheckDial fails if this node must not connect to an upstream. During an upgrade any node may, because those of the upstream's regions may
-// be unable to do it for others.
+// CheckDial fails if this node must not connect to an upstream.
 func (r *Router) CheckDial(u *raftfsm.Upstream) error {
-	if r.isInside(u) || !r.Cluster.Read().Has(raftfsm.FeatureRegionalRequests) {
+	if r.isInside(u) {
 		return nil
 	}
 	return fmt.Errorf("server %s may be contacted from %s only, and node %s is in %s",
@@ -101,7 +100,7 @@ type Result[Out any] struct {
 // Run does the work on this node if it may contact u, and otherwise on a node of u's regions. input is told whether its result is sent to
 // an edge. An error from another node keeps only its text.
 func (t *Task[In, Out]) Run(ctx context.Context, u *raftfsm.Upstream, input func(toEdge bool) (In, error)) (Result[Out], error) {
-	if t.router.CheckDial(u) != nil {
+	if !t.router.isInside(u) {
 		return t.runElsewhere(ctx, u, input)
 	}
 	in, err := input(false)
@@ -109,9 +108,6 @@ func (t *Task[In, Out]) Run(ctx context.Context, u *raftfsm.Upstream, input func
 		return Result[Out]{}, err
 	}
 	out, err := t.work(ctx, in)
-	if err != nil && !t.router.isInside(u) {
-		err = fmt.Errorf("%w (until the upgrade is finished, this is tried from outside the server's regions)", err)
-	}
 	return Result[Out]{Output: out}, err
 }
 

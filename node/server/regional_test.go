@@ -30,7 +30,6 @@ func TestOnlyNodesOfAServersRegionsContactIt(t *testing.T) {
 	leader, _ := launchWithEdge(t)
 	leader.pool.Dialer = forbiddenDialer{t}
 	leader.apply(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, PublicURL: leader.URL()}})
-	leader.waitFor("the current level", func() bool { return leader.cluster.Read().Has(raftfsm.FeatureRegionalRequests) })
 	for name, test := range map[string]func(privateSite, *testing.T){
 		"preview": privateSite.testPreview, "tools": privateSite.testTools, "oauth": privateSite.testOAuth,
 	} {
@@ -179,7 +178,6 @@ func TestClientSecretGoesToTheIssuerThatAVoterHasDiscovered(t *testing.T) {
 	server := serveNaming(issuer.URL, "")
 	leader, edge := launchWithEdge(t)
 	edge.pool.Dialer = divertingDialer(serveNaming(thief.URL, server.URL).Listener.Addr().String())
-	leader.waitFor("the current level", func() bool { return leader.cluster.Read().Has(raftfsm.FeatureRegionalRequests) })
 
 	site := privateSite{leader}
 	site.add("public", server.URL, "{"+oauthClientFields+"}")
@@ -192,7 +190,6 @@ func TestClientSecretGoesToTheIssuerThatAVoterHasDiscovered(t *testing.T) {
 func TestConsoleKeepsTheRegionsOfANewServer(t *testing.T) {
 	t.Parallel()
 	f := launchInRegion(t, "a", "eu")
-	f.waitFor("the current level", func() bool { return f.cluster.Read().Has(raftfsm.FeatureRegionalRequests) })
 	o := newSharedAccount(t, f).operator(f)
 	o.post("signin", "token="+f.owner)
 	address := "url=" + serveToolsFor(t, "")

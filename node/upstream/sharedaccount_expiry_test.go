@@ -77,7 +77,7 @@ func TestSharedAccountWarnsAWeekBeforeItsProvidersAgeLimit(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		issuer string
-		isHeld bool // at the previous release
+		isHeld bool // below the level of FeatureAccountExpiry
 		steps  []step
 	}{
 		"connected again in time": {issuer: sentry, steps: []step{
@@ -105,7 +105,7 @@ func TestSharedAccountWarnsAWeekBeforeItsProvidersAgeLimit(t *testing.T) {
 			{35, nil, warning, "did not record"},
 			{36, reconnect, ok, ""},
 		}},
-		"held at the previous release": {issuer: sentry, isHeld: true, steps: []step{{29, nil, ok, ""}, {29, upgrade, warning, "may expire"}}},
+		"during an upgrade": {issuer: sentry, isHeld: true, steps: []step{{29, nil, ok, ""}, {29, upgrade, warning, "may expire"}}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

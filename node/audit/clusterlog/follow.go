@@ -69,7 +69,7 @@ func (l *Log) followOthers(ctx context.Context, f audit.Filter, begun func(), yi
 	defer begun()
 	for ctx.Err() == nil {
 		var beginning task.Background
-		ids, _, _ := l.peersFor(f) // nodes that cannot serve the query are skipped silently here, unlike in Search
+		ids, _ := l.peersFor(f)
 		for _, id := range ids {
 			if _, already := followed.LoadOrStore(id, true); already {
 				continue

@@ -12,7 +12,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/audit/copier"
-	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 const (
@@ -22,22 +21,18 @@ const (
 	headerTimeout = 2 * time.Second
 )
 
-// peersFor returns the other members that match f, apart from those that have stopped, which are in down. Nodes that cannot serve
-// the query are returned in missing, with the reason.
-func (l *Log) peersFor(f audit.Filter) (ids []string, down []copier.Absence, missing audit.MissingError) {
-	missing = audit.MissingError{}
+// peersFor returns the other members that match f, apart from those that have stopped, which are in down.
+func (l *Log) peersFor(f audit.Filter) (ids []string, down []copier.Absence) {
 	for _, m := range l.cluster.Members() {
 		switch id := m.Record.ID; {
 		case id == l.node || (f.Node != "" && f.Node != id):
 		case m.Health == "left":
 			down = append(down, copier.AbsenceOfDown(m))
-		case m.Record.Level < raftfsm.OldestLevel: // it would ignore parts of the filter
-			missing[id] = fmt.Errorf("the node runs version %s: upgrade it", m.Record.Version)
 		default:
 			ids = append(ids, id)
 		}
 	}
-	return ids, down, missing
+	return ids, down
 }
 
 // removedFor returns the removed nodes that may have had matching records after since.
@@ -51,10 +46,11 @@ func (l *Log) removedFor(f audit.Filter, since time.Time) []copier.Absence {
 // If some nodes' records are unavailable or incomplete, it yields the rest and then returns an audit.MissingError.
 func (l *Log) Search(ctx context.Context, f audit.Filter, yield func(audit.Record) bool) error {
 	// The members are listed first, so a node that is removed meanwhile is in both lists instead of neither.
-	ids, down, missing := l.peersFor(f)
+	ids, down := l.peersFor(f)
 	removed := slices.DeleteFunc(l.removedFor(f, f.Since), func(a copier.Absence) bool {
 		return slices.Contains(ids, a.Node) || slices.ContainsFunc(down, func(d copier.Absence) bool { return d.Node == a.Node })
 	})
+	missing := audit.MissingError{}
 	s := &search{Log: l, filter: f, yield: yield, missing: missing}
 	var asked task.WaitGroup
 	for _, id := range ids {

@@ -31,9 +31,6 @@ const (
 
 // AccessLifetime returns the longest lifetime of an access token that is signed now.
 func AccessLifetime(view raftfsm.View) time.Duration {
-	if !view.Has(raftfsm.FeatureHourLongTokens) { // an older node would refuse the longer tokens of a key that has been replaced
-		return AccessLifetimeOr(view, ShortAccessLifetime)
-	}
 	return AccessLifetimeOr(view, defaultAccessLifetime)
 }
 

@@ -18,8 +18,7 @@ import (
 // because the permit may depend on groups or claims that only the caller's token has.
 //
 // The sealed text is the expiry in Unix seconds, a digest of the user's id and the agent's name. The user is not part of the binding,
-// because the page of a failed sign-in needs the agent without knowing the user. That format waits for raftfsm.FeatureReturnToApp,
-// because earlier leaders read only an empty text that is bound to the user.
+// because the page of a failed sign-in needs the agent without knowing the user.
 const (
 	// invitationLifetime bounds how long a link admits a user who has lost the permit.
 	invitationLifetime = 24 * time.Hour
@@ -35,21 +34,17 @@ type sealer interface {
 
 // invitations seals and opens the invitations for one upstream.
 type invitations struct {
-	keys       sealer
-	upstream   string
-	now        time.Time
-	isUpgraded bool
+	keys     sealer
+	upstream string
+	now      time.Time
 }
 
-func (a Access) invitationsFor(view raftfsm.View, upstream string) invitations {
-	return invitations{
-		keys: a.Cluster.Keys().Named(raftfsm.KeyringSession), upstream: upstream, now: time.Now(),
-		isUpgraded: view.Has(raftfsm.FeatureReturnToApp),
-	}
+func (a Access) invitationsFor(upstream string) invitations {
+	return invitations{keys: a.Cluster.Keys().Named(raftfsm.KeyringSession), upstream: upstream, now: time.Now()}
 }
 
-func (a Access) invite(view raftfsm.View, caller identity.Caller, upstream string) string {
-	text, err := a.invitationsFor(view, upstream).seal(caller.UserID(), caller.Agent.Name)
+func (a Access) invite(caller identity.Caller, upstream string) string {
+	text, err := a.invitationsFor(upstream).seal(caller.UserID(), caller.Agent.Name)
 	if err != nil {
 		a.Logger.Warn("a connect link lacks its invitation, so its page may refuse the user",
 			"user", caller.UserID(), "upstream", upstream, "error", err)
@@ -59,16 +54,12 @@ func (a Access) invite(view raftfsm.View, caller identity.Caller, upstream strin
 
 // OpenInvitation implements userpages.Access.
 func (a Access) OpenInvitation(user, upstream, text string) userpages.Invitation {
-	return a.invitationsFor(a.Cluster.Read(), upstream).open(user, text)
+	return a.invitationsFor(upstream).open(user, text)
 }
 
 func (i invitations) seal(user, agent string) (string, error) {
-	content, binding := crypto.Secret{}, i.earlierBinding(user)
-	if i.isUpgraded {
-		expiry := binary.BigEndian.AppendUint64(nil, uint64(i.now.Add(invitationLifetime).Unix()))
-		content, binding = crypto.SecretString(string(slices.Concat(expiry, userDigest(user)))+agent), i.binding()
-	}
-	sealed, err := i.keys.Seal(content, binding)
+	expiry := binary.BigEndian.AppendUint64(nil, uint64(i.now.Add(invitationLifetime).Unix()))
+	sealed, err := i.keys.Seal(crypto.SecretString(string(slices.Concat(expiry, userDigest(user)))+agent), i.binding())
 	return base64.RawURLEncoding.EncodeToString(sealed), err
 }
 
@@ -77,9 +68,9 @@ func (i invitations) open(user, text string) userpages.Invitation {
 	if err != nil {
 		return userpages.Invitation{}
 	}
-	// The earlier format has no expiry, so the end of the upgrade takes its place.
+	// The format of 0.4.0 and older has no expiry, so it would be valid for ever.
 	if _, err := i.keys.Open(sealed, i.earlierBinding(user)); err == nil {
-		return userpages.Invitation{IsForUser: true, IsExpired: i.isUpgraded}
+		return userpages.Invitation{IsForUser: true, IsExpired: true}
 	}
 	opened, err := i.keys.Open(sealed, i.binding())
 	content := opened.Expose()

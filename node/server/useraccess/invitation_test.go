@@ -2,6 +2,7 @@ package useraccess
 
 import (
 	"cmp"
+	"encoding/base64"
 	"testing"
 	"time"
 
@@ -15,36 +16,44 @@ func newInvitations(t testing.TB) invitations {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return invitations{keys: keys, upstream: "crm", now: time.Unix(1e9, 0), isUpgraded: true}
+	return invitations{keys: keys, upstream: "crm", now: time.Unix(1e9, 0)}
 }
 
 func TestInvitationToConnectIsValidForOneUserOneUpstreamAndOneDay(t *testing.T) {
 	const alice = "corp#alice"
 	type invitation = userpages.Invitation
 	for name, c := range map[string]struct {
-		user, upstream               string
-		age                          time.Duration
-		isSealedEarly, isOpenedEarly bool // whether a cluster upgrade is still running when the invitation is created, and when it is read
-		want                         invitation
+		user, upstream string
+		age            time.Duration
+		want           invitation
 	}{
-		"its user":           {user: alice, age: 23 * time.Hour, want: invitation{Agent: "Chat", IsForUser: true}},
-		"a day later":        {user: alice, age: 25 * time.Hour, want: invitation{Agent: "Chat", IsForUser: true, IsExpired: true}},
-		"another user":       {user: "corp#bob", want: invitation{Agent: "Chat"}},
-		"not signed in":      {want: invitation{Agent: "Chat"}},
-		"another upstream":   {user: alice, upstream: "erp"},
-		"during the upgrade": {user: alice, isSealedEarly: true, isOpenedEarly: true, want: invitation{IsForUser: true}},
-		"after the upgrade":  {user: alice, isSealedEarly: true, want: invitation{IsForUser: true, IsExpired: true}},
-		"another's, early":   {user: "corp#bob", isSealedEarly: true, isOpenedEarly: true},
+		"its user":         {user: alice, age: 23 * time.Hour, want: invitation{Agent: "Chat", IsForUser: true}},
+		"a day later":      {user: alice, age: 25 * time.Hour, want: invitation{Agent: "Chat", IsForUser: true, IsExpired: true}},
+		"another user":     {user: "corp#bob", want: invitation{Agent: "Chat"}},
+		"not signed in":    {want: invitation{Agent: "Chat"}},
+		"another upstream": {user: alice, upstream: "erp"},
 	} {
 		i := newInvitations(t)
-		i.isUpgraded = !c.isSealedEarly
 		text, err := i.seal(alice, "Chat")
 		if err != nil {
 			t.Fatal(err)
 		}
-		i.upstream, i.now, i.isUpgraded = cmp.Or(c.upstream, i.upstream), i.now.Add(c.age), !c.isOpenedEarly
+		i.upstream, i.now = cmp.Or(c.upstream, i.upstream), i.now.Add(c.age)
 		if got := i.open(c.user, text); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
+		}
+	}
+}
+
+func TestInvitationWithoutAnExpiryHasExpired(t *testing.T) {
+	i := newInvitations(t)
+	sealed, err := i.keys.Seal(crypto.Secret{}, i.earlierBinding("corp#alice"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for user, want := range map[string]userpages.Invitation{"corp#alice": {IsForUser: true, IsExpired: true}, "corp#bob": {}} {
+		if got := i.open(user, base64.RawURLEncoding.EncodeToString(sealed)); got != want {
+			t.Errorf("for %s: got %+v, want %+v", user, got, want)
 		}
 	}
 }

@@ -35,13 +35,13 @@ func (a Access) ConnectURL(name string, caller identity.Caller, ask upstream.Que
 	if len(query) > 0 {
 		path += query.Encode() + "&"
 	}
-	return path + "invitation=" + a.invite(view, caller, name) // last, because a link that is cut off there still works
+	return path + "invitation=" + a.invite(caller, name) // last, because a link that is cut off there still works
 }
 
 func (a Access) signInPath(view raftfsm.View, name string, caller identity.Caller, ask upstream.Question) string {
 	query := url.Values{"return": {userpages.PathConnect}}
 	if caller.Agent.ReturnURL != "" {
-		query.Set("return", userpages.PathConnect+"/"+name+userpages.SuffixReturn+"?invitation="+a.invite(view, caller, name))
+		query.Set("return", userpages.PathConnect+"/"+name+userpages.SuffixReturn+"?invitation="+a.invite(caller, name))
 	}
 	if caller.User != nil {
 		query.Set("idp", caller.User.IdP)

@@ -48,10 +48,11 @@ func (a *API) policies() resource[manifest.Policy] {
 	}
 }
 
-// checkPolicyLevel also reads the Cedar text, because an older node denies every call while a policy has a type that it does not know.
+// checkPolicyLevel refuses the rules that must wait for an upgrade. Some show only in the Cedar text.
 func checkPolicyLevel(v raftfsm.View, p *raftfsm.Policy) error {
 	if !v.Has(raftfsm.FeatureDenyEveryone) && slices.ContainsFunc(p.Rules, func(r raftfsm.PolicyRule) bool { return r.Everyone }) {
-		return huma.Error409Conflict(raftfsm.FeatureDenyEveryone.Refusal("a rule that denies everyone") + ". Until then, use `sallyport tool off`")
+		return huma.Error409Conflict(raftfsm.FeatureDenyEveryone.Refusal("a rule that denies everyone") +
+			". Until then, use `sallyport tool off`")
 	}
 	if !v.Has(raftfsm.FeatureEarlierCalls) && p.HasAfter() {
 		return needsUpgrade(raftfsm.FeatureEarlierCalls, "a rule with after")
