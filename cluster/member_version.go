@@ -17,8 +17,8 @@ import (
 // the old release. Edges are not asked, because a compromised one could otherwise keep every voter from starting.
 //
 // A node does not start beside an outdated voter. If the voter was unreachable then and returns later, the node keeps running and warns.
-// The voter's record keeps the level down, so that nothing is written which it cannot apply. Once the level has risen, an old program
-// stops at the entry that raised it.
+// The voter's record keeps the level down, so that no command is committed which it cannot apply. Once the level has risen, an old
+// program stops at the entry that raised it.
 
 const (
 	// pathLevel returns the level of a node. Releases before 0.3.0 lack it.
@@ -36,9 +36,9 @@ type outdatedVoter struct {
 // String names the voter and its release. The level does not tell a release from a later one that is held at it.
 func (v outdatedVoter) String() string {
 	if v.level < raftfsm.OldestLevel {
-		return fmt.Sprintf("voter %s runs a release before %s", v.id, releaseOf(raftfsm.OldestLevel))
+		return fmt.Sprintf("voter %s runs a release before %s", v.id, raftfsm.ReleaseOf(raftfsm.OldestLevel))
 	}
-	return fmt.Sprintf("voter %s runs %s or is held at it", v.id, releaseOf(v.level))
+	return fmt.Sprintf("voter %s runs %s or is held at it", v.id, raftfsm.ReleaseOf(v.level))
 }
 
 // checkVoterReleases fails if a reachable voter is outdated. It runs before Raft starts, so the operator can still start the former
@@ -51,7 +51,7 @@ func (pn *peerNet) checkVoterReleases(known uint16) error {
 	if !found {
 		return nil
 	}
-	previous := releaseOf(raftfsm.ReleasedLevel)
+	previous := raftfsm.ReleaseOf(raftfsm.ReleasedLevel)
 	err := fmt.Errorf("%s, and a rolling upgrade must start from %s: finish the upgrade under %s first, "+
 		"or stop every node and then upgrade them all", voter, previous, previous)
 	if !pn.dataDir.HasBegun() {
@@ -105,9 +105,6 @@ func (pn *peerNet) askLevel(ctx context.Context, id string) (level uint16, answe
 	}
 	return level, true
 }
-
-// releaseOf names the release of a level. Each release so far has raised the level by one, from 8 in 0.1.0.
-func releaseOf(level uint16) string { return fmt.Sprintf("0.%d.0", level-7) }
 
 // lacksRoute reports whether a member says that it has no such path. An existing route refuses the method, and so does no work.
 func (pn *peerNet) lacksRoute(ctx context.Context, id, path string) bool {
