@@ -9,10 +9,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/api/manifest"
 	"github.com/sallyport-gateway/sallyport/bench/corpus"
 	"github.com/sallyport-gateway/sallyport/bench/peer"
 	"github.com/sallyport-gateway/sallyport/internal/load"
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
 // The goals of redaction beside release 0.8.0.

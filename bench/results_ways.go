@@ -7,10 +7,10 @@ import (
 	"io"
 	"sync/atomic"
 
+	"github.com/sallyport-gateway/sallyport/api/manifest"
 	"github.com/sallyport-gateway/sallyport/bench/peer"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/load"
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
 // resultWay is the way that a call takes: a caller, an endpoint and a redaction, or Caddy. It is a column of the table of CPU per call.

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/sallyport-gateway/sallyport/api/manifest"
 	"github.com/sallyport-gateway/sallyport/bench/staff"
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
 // estateCommands returns the commands whose cost can depend on the configuration. Together they leave it as it was.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/api/manifest"
+	"github.com/sallyport-gateway/sallyport/api/wire"
 )
 
 // EditOffice makes one round of an administrator's edits, none of which changes the people's tools. It edits an upstream and a policy,

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/api/wire"
 )
 
 func TestOnlyOwnersCanExtendHowLongAPartitionedNodeServesCalls(t *testing.T) {

@@ -1,10 +1,10 @@
 package api
 
 import (
+	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/cluster/backup"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api/convert"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // BackupInspection is the result of examining an archive offline.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func TestDownloadedBackupCountsAsSavedUnlessAConfirmationWillFollow(t *testing.T) {

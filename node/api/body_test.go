@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // A forwarding node drops the Content-Encoding header, so gzip bodies must also be recognized without it.

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/internal/operations"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/resources"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
-	"github.com/sallyport-gateway/sallyport/node/chat/events"
+	"github.com/sallyport-gateway/sallyport/node/telemetry/chat/events"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

@@ -3,7 +3,7 @@ package api
 import (
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/api/wire"
 )
 
 func TestInformationalWarningsDoNotFailAChangeInStrictMode(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/internal/task"
-	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 var errClosed = fmt.Errorf("%w: the log is closed", ErrUnwritable)

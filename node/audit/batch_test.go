@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
+	"github.com/sallyport-gateway/sallyport/api/auditrecord"
 )
 
 func TestNotedRecordIsWrittenAtOnceInAQuietLogAndOtherwiseWithinTheDelay(t *testing.T) {

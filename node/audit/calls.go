@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
+	"github.com/sallyport-gateway/sallyport/api/auditrecord"
 )
 
 // The values of Filter.Only. The first two select the records that the usage totals count.

@@ -14,9 +14,9 @@ import (
 	"testing/fstest"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/internal/format"
 	"github.com/sallyport-gateway/sallyport/internal/testing/seedtest"
-	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 func openCopies(t *testing.T, dir string) *Copies {

@@ -9,9 +9,9 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/sallyport-gateway/sallyport/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
-	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 // Denials rate-limits the records of denied calls, so that a caller who keeps retrying cannot fill the audit log. Each DeniedCaller gets a

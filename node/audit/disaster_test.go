@@ -13,8 +13,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/internal/testing/seedtest"
-	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 // machine subjects an audit log to simulated kills and power cuts, and tracks which records the log must still contain.

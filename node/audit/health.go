@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
-	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 // WatchWrites reports to check whether the log can be written, until ctx ends. After a failure it writes a record of its own, so that the

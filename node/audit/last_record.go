@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
+	"github.com/sallyport-gateway/sallyport/api/auditrecord"
 )
 
 // recordEnd describes a record by the position that follows it, its hash and its time.

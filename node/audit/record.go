@@ -3,7 +3,7 @@ package audit
 import (
 	"net"
 
-	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
+	"github.com/sallyport-gateway/sallyport/api/auditrecord"
 )
 
 // Record is one line of the audit log.

@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/internal/durable"
-	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 const (

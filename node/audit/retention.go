@@ -13,9 +13,9 @@ import (
 
 	"github.com/klauspost/compress/gzip"
 
+	"github.com/sallyport-gateway/sallyport/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/internal/durable"
 	"github.com/sallyport-gateway/sallyport/internal/task"
-	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 // MinRetention is the shortest retention that a node accepts.

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
+	"github.com/sallyport-gateway/sallyport/api/auditrecord"
 )
 
 // onSlowDisk returns a log whose fsyncs each take the given time, and a counter of those fsyncs.

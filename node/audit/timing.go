@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
+	"github.com/sallyport-gateway/sallyport/api/auditrecord"
 )
 
 // isQuick reports, without decoding a line, that it has no duration above limit.

@@ -11,9 +11,9 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/internal/durable"
 	"github.com/sallyport-gateway/sallyport/internal/format"
-	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 // The record of an unclean stop only informs: Verify excuses nothing because of it. Instead, the next start leaves a log whose chain is

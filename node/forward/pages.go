@@ -11,7 +11,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/rpc"
-	"github.com/sallyport-gateway/sallyport/node/authserver"
+	"github.com/sallyport-gateway/sallyport/node/identity/authserver"
 	"github.com/sallyport-gateway/sallyport/node/identity/scim"
 	"github.com/sallyport-gateway/sallyport/node/web/userpages"
 )

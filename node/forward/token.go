@@ -10,7 +10,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
-	"github.com/sallyport-gateway/sallyport/node/authserver"
+	"github.com/sallyport-gateway/sallyport/node/identity/authserver"
 )
 
 // tokenRepeatWindow is how long after its arrival a token request may be repeated. It is shorter than the grace period of a refresh token.

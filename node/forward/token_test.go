@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
-	"github.com/sallyport-gateway/sallyport/node/authserver"
+	"github.com/sallyport-gateway/sallyport/node/identity/authserver"
 )
 
 func TestForwardedOAuthTokenRequestsAreRetriedDuringALeaderElection(t *testing.T) {

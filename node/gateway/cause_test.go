@@ -8,7 +8,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
+	"github.com/sallyport-gateway/sallyport/api/auditrecord"
 )
 
 func TestOutcomeRecordHasTheCauseAndWhetherTheCallWasSent(t *testing.T) {

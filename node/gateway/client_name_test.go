@@ -4,8 +4,8 @@ import (
 	"net/http"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
-	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 func TestClientsNameIsRecordedInAnyRegionAndReachesNoServer(t *testing.T) {

@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/cluster"
-	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
-	"github.com/sallyport-gateway/sallyport/node/callmark"
 	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/node/policy/callmark"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
-	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
+	"github.com/sallyport-gateway/sallyport/node/identity/access"
 )
 
 // maxHintsPerMinute limits how often one caller's tools are searched for a mistyped name.

@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
-	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 func TestGatewaySubscribesOncePerResourceAndUnsubscribesAfterADelay(t *testing.T) {

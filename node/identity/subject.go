@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/identity/issuer"
-	"github.com/sallyport-gateway/sallyport/node/person"
+	"github.com/sallyport-gateway/sallyport/node/identity/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

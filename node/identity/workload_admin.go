@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/sallyport-gateway/sallyport/node/person"
+	"github.com/sallyport-gateway/sallyport/node/identity/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

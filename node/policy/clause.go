@@ -10,7 +10,7 @@ import (
 	publicast "github.com/cedar-policy/cedar-go/ast"
 	"github.com/cedar-policy/cedar-go/x/exp/ast"
 
-	"github.com/sallyport-gateway/sallyport/node/api/policytext"
+	"github.com/sallyport-gateway/sallyport/api/policytext"
 )
 
 // onFailure describes a forbid whose conditions never hold, but can fail. It then denies, even if it would otherwise ask for an approval.

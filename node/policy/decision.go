@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/sallyport-gateway/sallyport/node/api/policytext"
+	"github.com/sallyport-gateway/sallyport/api/policytext"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

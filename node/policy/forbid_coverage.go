@@ -13,7 +13,7 @@ import (
 	"github.com/cedar-policy/cedar-go/x/exp/ast"
 	"github.com/cedar-policy/cedar-go/x/exp/eval"
 
-	"github.com/sallyport-gateway/sallyport/node/api/policytext"
+	"github.com/sallyport-gateway/sallyport/api/policytext"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

@@ -3,7 +3,7 @@ package policy
 import (
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/person"
+	"github.com/sallyport-gateway/sallyport/node/identity/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

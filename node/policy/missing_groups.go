@@ -8,7 +8,7 @@ import (
 
 	"github.com/cedar-policy/cedar-go/types"
 
-	"github.com/sallyport-gateway/sallyport/node/person"
+	"github.com/sallyport-gateway/sallyport/node/identity/person"
 )
 
 // maxMissingGroups is how many groups MissingGroups returns at most.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/cedar-policy/cedar-go/types"
 
-	"github.com/sallyport-gateway/sallyport/node/api/policytext"
+	"github.com/sallyport-gateway/sallyport/api/policytext"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

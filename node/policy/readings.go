@@ -6,9 +6,9 @@ import (
 
 	"github.com/cedar-policy/cedar-go/types"
 
+	"github.com/sallyport-gateway/sallyport/api/policytext"
 	"github.com/sallyport-gateway/sallyport/internal/mcp/resourceuri"
-	"github.com/sallyport-gateway/sallyport/node/api/policytext"
-	"github.com/sallyport-gateway/sallyport/node/person"
+	"github.com/sallyport-gateway/sallyport/node/identity/person"
 )
 
 // Where the sources disagree about a user, a request is decided without the doubtful facts, and again with them. It must pass each time,

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/api/policytext"
-	"github.com/sallyport-gateway/sallyport/node/person"
+	"github.com/sallyport-gateway/sallyport/api/policytext"
+	"github.com/sallyport-gateway/sallyport/node/identity/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

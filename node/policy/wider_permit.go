@@ -6,7 +6,7 @@ import (
 
 	"github.com/cedar-policy/cedar-go/x/exp/ast"
 
-	"github.com/sallyport-gateway/sallyport/node/api/policytext"
+	"github.com/sallyport-gateway/sallyport/api/policytext"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/cedar-policy/cedar-go/x/exp/eval"
 
 	"github.com/sallyport-gateway/sallyport/internal/workloadclaim"
-	"github.com/sallyport-gateway/sallyport/node/person"
+	"github.com/sallyport-gateway/sallyport/node/identity/person"
 )
 
 // A workload's claims are the tags of context.workload. They are not the agent's tags, because a label such as environment would be

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/api/auditrecord"
+	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )

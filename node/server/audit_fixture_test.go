@@ -1,7 +1,7 @@
 package server
 
 import (
-	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
+	"github.com/sallyport-gateway/sallyport/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 

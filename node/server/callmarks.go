@@ -5,8 +5,8 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/rpc"
-	"github.com/sallyport-gateway/sallyport/node/callmark"
 	"github.com/sallyport-gateway/sallyport/node/identity"
+	"github.com/sallyport-gateway/sallyport/node/policy/callmark"
 )
 
 // newCallMarks lets other nodes commit marks at this one while it leads, and returns this node's own access to the marks.

@@ -15,13 +15,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/api/auditrecord"
+	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/node/api"
-	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
-	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/identity"
+	"github.com/sallyport-gateway/sallyport/node/upstream/assertion"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -29,7 +29,7 @@ import (
 //
 //	read secrets                   TestEdgeCannotReadOtherRegionsOrTheVotersSecrets
 //	change resources               TestEdgeCannotAdministerWithoutAToken
-//	approve calls                  TestEdgeCannotApproveARequest and TestAnEdgeHandlesOnlyTheApprovalsOfItsRegion in node/approval
+//	approve calls                  TestEdgeCannotApproveARequest and TestAnEdgeHandlesOnlyTheApprovalsOfItsRegion in node/policy/approval
 //	sign assertions                TestEdgeCannotObtainSignedAssertionsForUnauthorizedCalls, TestEdgeCannotRequestUnauthorizedTokenExchanges
 //	spend daily caps               TestEdgeCannotSpendTheCapsOfOthers
 //	get certificates               TestEdgeJoinsOnlyUnderANameOfItsOwn and TestEdgeCannotChangeItsNameOrURLByARenewal in cluster

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
-	"github.com/sallyport-gateway/sallyport/node/dailycap"
 	"github.com/sallyport-gateway/sallyport/node/identity"
+	"github.com/sallyport-gateway/sallyport/node/policy/dailycap"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/cluster"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // A stall of the machine can cause an election at any moment, so no test with several voters may assume that the first still leads. Tests

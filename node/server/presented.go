@@ -5,10 +5,10 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/rpc"
-	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/identity"
-	"github.com/sallyport-gateway/sallyport/node/presented"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
+	"github.com/sallyport-gateway/sallyport/node/upstream/assertion"
+	"github.com/sallyport-gateway/sallyport/node/upstream/presented"
 )
 
 // newPresentedTokens lets other nodes have this one exchange their callers' tokens, and returns the cache through which this node asks a

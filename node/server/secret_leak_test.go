@@ -16,9 +16,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/api/client"
+	"github.com/sallyport-gateway/sallyport/api/manifest"
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api/client"
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
 func TestLeakSearchFindsCanarySecrets(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func TestConnectingASharedAccountNeedsPermissionToReplaceTheCredential(t *testing.T) {

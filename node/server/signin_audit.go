@@ -6,10 +6,10 @@ import (
 	"crypto/rand"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
+	"github.com/sallyport-gateway/sallyport/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
-	"github.com/sallyport-gateway/sallyport/node/authserver"
 	"github.com/sallyport-gateway/sallyport/node/forward"
+	"github.com/sallyport-gateway/sallyport/node/identity/authserver"
 )
 
 // auditRefusedSignIn returns login.Config.OnRefusal. A refused sign-in stores no user, so only this record tells the helpdesk their id.

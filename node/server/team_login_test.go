@@ -6,9 +6,9 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/api/client"
+	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api/client"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func TestUserCanSignInForATeamOnlyWhileAMember(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 	"net/url"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/api/manifest"
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
 // editedAccount is a test node at which the user alice has connected her account at the upstream "crm". Tests edit the configuration, and

@@ -13,7 +13,7 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/clientassertion"
+	"github.com/sallyport-gateway/sallyport/node/keys/clientassertion"
 	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
 	"github.com/sallyport-gateway/sallyport/node/upstream/refresh"
 	"github.com/sallyport-gateway/sallyport/node/upstream/tokenclient"

@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"github.com/sallyport-gateway/sallyport/internal/oauthmeta"
-	"github.com/sallyport-gateway/sallyport/node/regional"
 	"github.com/sallyport-gateway/sallyport/node/upstream/discovery"
+	"github.com/sallyport-gateway/sallyport/node/upstream/regional"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

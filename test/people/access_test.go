@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/api/wire"
 )
 
 func TestCallsAgreeWithPreviewsAndNoRestrictionLapsesSilently(t *testing.T) {

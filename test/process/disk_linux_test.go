@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api/client"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/api/client"
+	"github.com/sallyport-gateway/sallyport/api/wire"
 )
 
 // enterMountNamespace reports whether the test may mount file systems. It gives this goroutine's thread and its child processes a mount

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // splitJoinToken splits a join token into its id, its secret and its pin, which is the hash of the cluster CA's key.

@@ -13,8 +13,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/api/manifest"
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
 // companyProxy is an HTTP proxy for servers whose host names only the proxy can resolve.

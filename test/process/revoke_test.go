@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/api/wire"
 )
 
 // One node is dead and cannot confirm a revocation. `sallyport revoke --wait` cannot tell a dead node from a partitioned one. So it must

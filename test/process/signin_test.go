@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/api/manifest"
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/demo/idp"
 	"github.com/sallyport-gateway/sallyport/internal/testing/browsertest"
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
 // enableSignIn gives the node an identity provider with the user alice, and a policy that permits her everything.

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/api/manifest"
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
 const upstreamSecret = "the-upstream-wants-this"

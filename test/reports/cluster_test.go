@@ -17,9 +17,9 @@ import (
 
 	"github.com/quic-go/quic-go/testutils/simnet"
 
+	"github.com/sallyport-gateway/sallyport/api/client"
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli"
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/config"
 	"github.com/sallyport-gateway/sallyport/node/server"
 )

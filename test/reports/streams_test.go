@@ -7,7 +7,7 @@ import (
 
 	prom "github.com/prometheus/common/model"
 
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/api/wire"
 )
 
 const (

@@ -11,10 +11,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/sallyport-gateway/sallyport/api/mcpclient"
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli/profile"
 	"github.com/sallyport-gateway/sallyport/internal/load"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
-	"github.com/sallyport-gateway/sallyport/node/api/mcpclient"
 )
 
 // benchFlags describe the load of `sallyport bench`.

@@ -11,9 +11,9 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 	"github.com/spf13/cobra"
 
+	"github.com/sallyport-gateway/sallyport/api/mcpclient"
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli/profile"
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
-	"github.com/sallyport-gateway/sallyport/node/api/mcpclient"
 )
 
 const maxArguments = 16 << 20 // in bytes

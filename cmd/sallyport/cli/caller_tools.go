@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/sallyport-gateway/sallyport/api/mcpclient"
+	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli/profile"
-	"github.com/sallyport-gateway/sallyport/node/api/mcpclient"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func (a *app) tools() *cobra.Command {

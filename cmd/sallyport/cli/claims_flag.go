@@ -3,7 +3,7 @@ package cli
 import (
 	"strings"
 
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/api/manifest"
 )
 
 // pairsValue is a flag that is repeated for each NAME=VALUE.

@@ -6,10 +6,10 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/sallyport-gateway/sallyport/api/manifest"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/openapi"
 	"github.com/sallyport-gateway/sallyport/internal/textfile"
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
 // openAPIVersion matches the field by which a description in YAML or JSON states its version.

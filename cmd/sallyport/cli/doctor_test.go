@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/internal/health"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func TestDoctorPrintsProblemsFirstAndSummarizesTheRest(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sallyport-gateway/sallyport/api/manifest"
 	"github.com/sallyport-gateway/sallyport/internal/textfile"
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
 // files expands one -f argument into the files to read.

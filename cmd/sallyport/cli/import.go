@@ -14,12 +14,12 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"github.com/sallyport-gateway/sallyport/api/client"
+	"github.com/sallyport-gateway/sallyport/api/manifest"
+	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli/importer"
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/host"
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api/client"
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // importResult is the result of import.

@@ -5,9 +5,9 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/sallyport-gateway/sallyport/api/manifest"
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli/importer"
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
 // withSecretHeaders returns a copy of u in which the named plain headers are secrets.

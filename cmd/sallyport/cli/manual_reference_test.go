@@ -20,7 +20,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
 )
@@ -30,7 +30,7 @@ const generatedMark = "<!-- The rest of this page is generated from the code by 
 
 // The manual's reference pages are generated from the code, and must be up to date. With UPDATE_DOCS set, the test rewrites them.
 func TestManualReference(t *testing.T) {
-	auditComments := fieldComments(t, repository+"/node/api/auditrecord")
+	auditComments := fieldComments(t, repository+"/api/auditrecord")
 	for name, generated := range map[string]string{
 		"reference/commands.md":  commandReference(),
 		"reference/resources.md": resourceReference(t),
@@ -127,7 +127,7 @@ func documentTypes(t *testing.T) map[manifest.Kind]reflect.Type {
 }
 
 func resourceReference(t *testing.T) (text string) {
-	comments := fieldComments(t, repository+"/node/api/manifest")
+	comments := fieldComments(t, repository+"/api/manifest")
 	types := documentTypes(t)
 	for _, k := range slices.Sorted(maps.Keys(types)) {
 		spec, _ := types[k].FieldByName("Spec")

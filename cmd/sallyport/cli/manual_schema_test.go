@@ -13,8 +13,8 @@ import (
 
 	"github.com/google/jsonschema-go/jsonschema"
 
+	"github.com/sallyport-gateway/sallyport/api/manifest"
 	"github.com/sallyport-gateway/sallyport/internal/yamltext"
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
 type schemaObject = map[string]any
@@ -29,7 +29,7 @@ func TestManualReferenceSchemaIsUpToDate(t *testing.T) {
 	case os.Getenv("UPDATE_DOCS") == "":
 		t.Error("the JSON Schema is out of date: run make docs")
 	default:
-		if err := os.WriteFile(repository+"/node/api/manifest/sallyport.schema.json", generated, 0o644); err != nil {
+		if err := os.WriteFile(repository+"/api/manifest/sallyport.schema.json", generated, 0o644); err != nil {
 			t.Error(err)
 		}
 	}
@@ -37,7 +37,7 @@ func TestManualReferenceSchemaIsUpToDate(t *testing.T) {
 
 // documentSchema generates the JSON Schema of Sallyport's YAML documents. It uses draft 7, which most editors implement.
 func documentSchema(t *testing.T) schemaObject {
-	comments := fieldComments(t, repository+"/node/api/manifest")
+	comments := fieldComments(t, repository+"/api/manifest")
 	types := documentTypes(t)
 	kinds := slices.Sorted(maps.Keys(types))
 	var branches []schemaObject

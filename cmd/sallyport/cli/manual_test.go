@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/api/manifest"
 	"github.com/sallyport-gateway/sallyport/internal/testing/manual"
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
 const repository = "../../.."

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // enoughVoters is the smallest number of voters that survives the loss of one.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"io"
 
-	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/api/client"
 )
 
 // simulatedNode is the context key of the client that Simulate was given.

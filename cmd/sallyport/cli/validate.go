@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/api/manifest"
+	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/api/offline"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // offlineFiles holds the flags of the commands that check files without a cluster.

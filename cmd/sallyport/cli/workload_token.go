@@ -8,9 +8,9 @@ import (
 	"os"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/api/client"
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli/profile"
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api/client"
 )
 
 // audienceVariable names the audience to request from GitHub Actions, for a job that reaches the admin API at another address than the

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/api/client"
 )
 
 // showRedaction shows redaction: two agents read the same record and see different fields.

@@ -5,10 +5,10 @@ import (
 	"context"
 	"io"
 
+	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/backup"
 	"github.com/sallyport-gateway/sallyport/node/api/convert"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // Verify is the wire.BackupVerifier that checks an archive's checksums.

@@ -3,10 +3,10 @@
 package convert
 
 import (
+	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/cluster/backup"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
-	"github.com/sallyport-gateway/sallyport/node/approval"
 	"github.com/sallyport-gateway/sallyport/node/identity"
+	"github.com/sallyport-gateway/sallyport/node/policy/approval"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
 )
 

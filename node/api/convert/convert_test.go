@@ -8,14 +8,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/cluster/backup"
 	"github.com/sallyport-gateway/sallyport/cluster/revocation"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
-	"github.com/sallyport-gateway/sallyport/node/approval"
 	"github.com/sallyport-gateway/sallyport/node/audit/usage"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/identity/admins"
 	"github.com/sallyport-gateway/sallyport/node/identity/issuer"
+	"github.com/sallyport-gateway/sallyport/node/policy/approval"
 )
 
 // fill gives every field below v a value of its own, so that a conversion that drops or swaps fields changes the JSON.

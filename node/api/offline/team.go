@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/sallyport-gateway/sallyport/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/resources"
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
 // CheckTeam checks that a team may apply documents to a cluster that holds others, among which is its Team. It returns the others that

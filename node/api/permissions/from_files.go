@@ -3,7 +3,7 @@ package permissions
 import (
 	"slices"
 
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/api/manifest"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/sallyport-gateway/sallyport/node/person"
+	"github.com/sallyport-gateway/sallyport/node/identity/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

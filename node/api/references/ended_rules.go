@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/api/manifest"
+	"github.com/sallyport-gateway/sallyport/api/wire"
 )
 
 // MarkEnded sets the problem of each rule whose end has passed, so that the rule is not taken for access that the group still has.

@@ -1,7 +1,7 @@
 package references
 
 import (
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/policy/toolset"
 )
 

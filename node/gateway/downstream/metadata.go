@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
-	"github.com/sallyport-gateway/sallyport/node/authserver"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
+	"github.com/sallyport-gateway/sallyport/node/identity/authserver"
 )
 
 // PathMetadata precedes the path of a resource in the URL of its metadata (RFC 9728, section 3.1).

@@ -6,7 +6,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/gateway/check"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
-	"github.com/sallyport-gateway/sallyport/node/person"
+	"github.com/sallyport-gateway/sallyport/node/identity/person"
 	"github.com/sallyport-gateway/sallyport/node/policy/redaction"
 )
 

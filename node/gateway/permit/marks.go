@@ -6,9 +6,9 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/mcp/resourceuri"
-	"github.com/sallyport-gateway/sallyport/node/callmark"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/identity"
+	"github.com/sallyport-gateway/sallyport/node/policy/callmark"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

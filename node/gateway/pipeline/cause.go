@@ -6,8 +6,8 @@ import (
 	"net"
 	"net/http"
 
+	"github.com/sallyport-gateway/sallyport/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/internal/compression"
-	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 // cause classifies a failure with the status UpstreamError for the audit log. Every other status is its own explanation.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/oauthmeta"
-	"github.com/sallyport-gateway/sallyport/node/clientassertion"
+	"github.com/sallyport-gateway/sallyport/node/keys/clientassertion"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

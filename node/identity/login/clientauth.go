@@ -7,7 +7,7 @@ import (
 	"golang.org/x/oauth2"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/clientassertion"
+	"github.com/sallyport-gateway/sallyport/node/keys/clientassertion"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

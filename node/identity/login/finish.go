@@ -17,8 +17,8 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/oauthmeta"
-	"github.com/sallyport-gateway/sallyport/node/clientassertion"
 	"github.com/sallyport-gateway/sallyport/node/identity/issuer"
+	"github.com/sallyport-gateway/sallyport/node/keys/clientassertion"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

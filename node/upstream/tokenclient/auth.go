@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/clientassertion"
+	"github.com/sallyport-gateway/sallyport/node/keys/clientassertion"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

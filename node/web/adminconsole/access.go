@@ -6,9 +6,9 @@ import (
 	"io"
 	"net/url"
 
-	"github.com/sallyport-gateway/sallyport/node/api/client"
-	"github.com/sallyport-gateway/sallyport/node/api/spreadsheet"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/api/client"
+	"github.com/sallyport-gateway/sallyport/api/spreadsheet"
+	"github.com/sallyport-gateway/sallyport/api/wire"
 )
 
 // addAccess adds what an agent or user may use, or who may use an upstream. A failure is shown in place of the answer, so that the rest of

@@ -1,6 +1,6 @@
 package adminconsole
 
-import "github.com/sallyport-gateway/sallyport/node/api/client"
+import "github.com/sallyport-gateway/sallyport/api/client"
 
 func approvalsPage(q *request) error {
 	query := client.ApprovalQuery{Status: q.Value("status"), Agent: q.Value("agent"), User: q.Value("user")}

@@ -9,11 +9,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/api/client"
+	"github.com/sallyport-gateway/sallyport/api/manifest"
+	"github.com/sallyport-gateway/sallyport/api/spreadsheet"
+	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/internal/timetext"
-	"github.com/sallyport-gateway/sallyport/node/api/client"
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/api/spreadsheet"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // auditQuery parses the search form, and also returns the equivalent `sallyport audit search` command. Field names match its flags.

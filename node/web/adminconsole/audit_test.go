@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/api/wire"
 )
 
 func TestAuditPageUsesTheSuccessStyleOnlyForSuccessfulRequests(t *testing.T) {

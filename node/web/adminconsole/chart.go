@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/api/manifest"
+	"github.com/sallyport-gateway/sallyport/api/wire"
 )
 
 // chart is a bar chart. Its coordinates are percentages, so that the bars stretch with the page and the text does not.

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/api/manifest"
+	"github.com/sallyport-gateway/sallyport/api/wire"
 )
 
 // formSection is a group of fields of one kind that the console changes together. It only names the fields for people: their types,

@@ -1,8 +1,8 @@
 package adminconsole
 
 import (
+	"github.com/sallyport-gateway/sallyport/api/manifest"
 	"github.com/sallyport-gateway/sallyport/internal/health"
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
 // eventWebhookCondition returns whether the webhook for events works, or nil if there is none.

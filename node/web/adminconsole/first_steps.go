@@ -3,8 +3,8 @@ package adminconsole
 import (
 	"context"
 
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/api/manifest"
+	"github.com/sallyport-gateway/sallyport/api/wire"
 )
 
 // firstSteps is a cluster's progress towards its first call. Each field names one resource of its kind, or is empty if there is none.

@@ -11,9 +11,9 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/sallyport-gateway/sallyport/api/manifest"
 	"github.com/sallyport-gateway/sallyport/internal/textfile"
 	"github.com/sallyport-gateway/sallyport/internal/yamltext"
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
 func moment(t time.Time) string {

@@ -5,9 +5,9 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/sallyport-gateway/sallyport/api/client"
+	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api/client"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // askedSecret is the input for a secret that a rollback asks for.

@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"regexp"
 
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/api/manifest"
 )
 
 // This file keeps links from leading to error pages. A link can fail because its reader may not open the page, or because the thing that

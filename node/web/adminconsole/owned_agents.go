@@ -1,8 +1,8 @@
 package adminconsole
 
 import (
-	"github.com/sallyport-gateway/sallyport/node/api/client"
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/api/client"
+	"github.com/sallyport-gateway/sallyport/api/manifest"
 )
 
 // agentsByOwner holds the agents of all users, so that a list of users reads them only once.

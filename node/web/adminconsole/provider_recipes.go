@@ -1,7 +1,7 @@
 package adminconsole
 
 import (
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/api/manifest"
 )
 
 // recipe is how to set up sign-in with one product. docs/guides/providers has the longer versions, with SCIM.

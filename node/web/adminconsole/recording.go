@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/api/manifest"
 )
 
 // recording is what a server records at present.

@@ -1,6 +1,6 @@
 package adminconsole
 
-import "github.com/sallyport-gateway/sallyport/node/api/wire"
+import "github.com/sallyport-gateway/sallyport/api/wire"
 
 func clusterSections() []formSection {
 	return []formSection{{

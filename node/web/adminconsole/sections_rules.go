@@ -3,7 +3,7 @@ package adminconsole
 import (
 	"slices"
 
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/api/manifest"
 )
 
 func policySections() []formSection {

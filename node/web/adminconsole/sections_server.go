@@ -1,7 +1,7 @@
 package adminconsole
 
 import (
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/api/manifest"
 )
 
 // credentialSections has the fields of a server's credential. A form shows only those that the credential's grant accepts.

@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/api/client"
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api/client"
 )
 
 var errNoSession = refuse(http.StatusUnauthorized, "not signed in")

@@ -3,8 +3,8 @@ package adminconsole
 import (
 	"net/http"
 
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/api/manifest"
+	"github.com/sallyport-gateway/sallyport/api/wire"
 )
 
 // settingsRoutes returns the routes of the settings pages.

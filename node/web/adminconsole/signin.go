@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/api/client"
+	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api/client"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // resumeSignIn loads the state of a sign-in in progress from its cookie. The sign-in pages use it because there is no session yet.

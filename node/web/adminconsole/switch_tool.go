@@ -3,7 +3,7 @@ package adminconsole
 import (
 	"net/http"
 
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/api/wire"
 )
 
 func (q *request) enteredSwitch() wire.SwitchRequest {

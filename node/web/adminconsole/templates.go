@@ -7,8 +7,8 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/internal/textfile"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/web/frame"
 )
 

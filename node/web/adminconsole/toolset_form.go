@@ -7,12 +7,12 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sallyport-gateway/sallyport/api/client"
+	"github.com/sallyport-gateway/sallyport/api/manifest"
+	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/internal/textfile"
-	"github.com/sallyport-gateway/sallyport/node/api/client"
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // mostToolBoxes limits the tools in the form of a tool set. A search leads to the others.

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sallyport-gateway/sallyport/api/manifest"
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
 // A tick is a part of a tool set that a checkbox can stand for: UPSTREAM for a whole server, or UPSTREAM/TOOL for one tool. Patterns,

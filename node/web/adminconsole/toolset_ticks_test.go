@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/api/manifest"
 )
 
 func TestTickingChangesOnlyTheChangedBoxes(t *testing.T) {

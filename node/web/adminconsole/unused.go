@@ -1,6 +1,6 @@
 package adminconsole
 
-import "github.com/sallyport-gateway/sallyport/node/api/wire"
+import "github.com/sallyport-gateway/sallyport/api/wire"
 
 // unusedRow holds the parts of one upstream that have had no allowed call.
 type unusedRow struct {

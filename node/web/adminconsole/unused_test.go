@@ -3,7 +3,7 @@ package adminconsole
 import (
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/api/wire"
 )
 
 func TestUnusedToolsShareTheRowOfTheirServer(t *testing.T) {

@@ -3,8 +3,8 @@ package adminconsole
 import (
 	"slices"
 
+	"github.com/sallyport-gateway/sallyport/api/manifest"
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
 // guardsAt returns the redactions and checks that apply to an upstream, including those for all upstreams.

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/internal/task"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // usageRow holds figures with the filters and the times that select their audit records.

@@ -6,8 +6,8 @@ import (
 	"io"
 	"net/http"
 
-	"github.com/sallyport-gateway/sallyport/node/api/spreadsheet"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/api/spreadsheet"
+	"github.com/sallyport-gateway/sallyport/api/wire"
 )
 
 // exportUsage downloads all rows of the page Usage, or of its list of what is unused.

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/api/wire"
 )
 
 // UserActions returns the buttons that sign out, admit, suspend and erase a user, as far as the user's state gives them a purpose.

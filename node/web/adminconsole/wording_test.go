@@ -3,7 +3,7 @@ package adminconsole
 import (
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/api/manifest"
 )
 
 func TestAPITextsNameLabelsAndPagesInsteadOfPathsAndCommands(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
+	"github.com/sallyport-gateway/sallyport/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
@@ -50,7 +50,7 @@ func TestEveryStatusAndCauseIsExplained(t *testing.T) {
 			t.Errorf(`the status %s is shown as %q, want "used" for a success and for nothing else`, status, got.Verb)
 		}
 	}
-	for _, cause := range declaredValues(t, "../../api/auditrecord", "Cause") {
+	for _, cause := range declaredValues(t, "../../../api/auditrecord", "Cause") {
 		if causeReason(auditrecord.Cause(cause)) == "" {
 			t.Errorf("the cause %s has no explanation: add it to causeReason", cause)
 		}

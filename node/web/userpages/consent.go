@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/sallyport-gateway/sallyport/node/authserver"
+	"github.com/sallyport-gateway/sallyport/node/identity/authserver"
 	"github.com/sallyport-gateway/sallyport/node/policy/toolset"
 )
 

@@ -11,10 +11,10 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
+	"github.com/sallyport-gateway/sallyport/api/manifest"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/loopback"
 	"github.com/sallyport-gateway/sallyport/internal/textfile"
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
 const oldTransportRemedy = "use its streamable HTTP address (often /mcp), " +

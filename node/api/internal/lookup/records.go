@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
-	"github.com/sallyport-gateway/sallyport/node/dailycap"
+	"github.com/sallyport-gateway/sallyport/api/manifest"
+	"github.com/sallyport-gateway/sallyport/api/wire"
+	"github.com/sallyport-gateway/sallyport/node/policy/dailycap"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

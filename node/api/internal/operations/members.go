@@ -5,8 +5,8 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func (a *API) serveListMembers(ctx context.Context, _ *struct{}) (*wire.List[wire.Member], error) {

@@ -3,7 +3,7 @@ package operations
 import (
 	"context"
 
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/api/wire"
 )
 
 func (a *API) serveStatus(ctx context.Context, _ *struct{}) (*wire.Status, error) {

@@ -3,10 +3,10 @@ package operations
 import (
 	"context"
 
+	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/internal/health"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
-	"github.com/sallyport-gateway/sallyport/node/chat/events"
 	"github.com/sallyport-gateway/sallyport/node/telemetry/activity"
+	"github.com/sallyport-gateway/sallyport/node/telemetry/chat/events"
 )
 
 // Survey collects the conditions that `sallyport doctor` would show, for the webhook for events.

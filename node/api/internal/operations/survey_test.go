@@ -5,10 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/internal/health"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
-	"github.com/sallyport-gateway/sallyport/node/chat/events"
 	"github.com/sallyport-gateway/sallyport/node/telemetry/activity"
+	"github.com/sallyport-gateway/sallyport/node/telemetry/chat/events"
 )
 
 func TestSurveyTellsSilentNodesFromThoseThatAnswer(t *testing.T) {

@@ -3,8 +3,8 @@ package operations
 import (
 	"slices"
 
+	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/internal/health"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/telemetry/activity"
 	"github.com/sallyport-gateway/sallyport/node/upstream/availability"
 	"github.com/sallyport-gateway/sallyport/raftfsm"

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/api/wire"
 )
 
 type entitlementsInput struct {

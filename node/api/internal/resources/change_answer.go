@@ -4,9 +4,9 @@ import (
 	"context"
 	"slices"
 
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/api/manifest"
+	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // answer describes the change. It may check the references of all stored resources, so do not call it for each of many edits.
