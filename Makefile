@@ -85,7 +85,7 @@ demo-chat: nodejs build deploy/examples/chat/node_modules/.package-lock.json ## 
 	node deploy/examples/chat/demo.mjs
 
 docs: ## Regenerate the reference pages in docs/ from the code
-	UPDATE_DOCS=1 go test -vet=off -run 'TestManualReference|TestOpenAPI' -count 1 ./cmd/sallyport/cli ./node/api
+	UPDATE_DOCS=1 go test -vet=off -run 'TestManualReference|TestOpenAPI' -count 1 ./cmd/sallyport/cli ./node/admin
 
 # Tests start hundreds of nodes whose fsync calls slow each other down, so test and test-long keep their files in /dev/shm if it has
 # enough space. The other test targets use the disk.

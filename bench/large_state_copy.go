@@ -15,7 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/backup"
 	"github.com/sallyport-gateway/sallyport/cluster/storage"
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api/backups"
+	"github.com/sallyport-gateway/sallyport/node/admin/backups"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/bench/peer"
 	"github.com/sallyport-gateway/sallyport/bench/staff"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
-	"github.com/sallyport-gateway/sallyport/node/api/backups"
+	"github.com/sallyport-gateway/sallyport/node/admin/backups"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/backup"
 	"github.com/sallyport-gateway/sallyport/cluster/rpc"
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/admin"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -209,7 +209,7 @@ func (a *Admin) writeAsLeader(w http.ResponseWriter, r *http.Request) bool {
 // forwardWrite executes a write on the leader, which may be this node. The leader authenticates the caller again. An edge forwards
 // revocations to any voter.
 func (a *Admin) forwardWrite(w http.ResponseWriter, r *http.Request) {
-	limit := api.BodyLimit(r, a.cluster.Read())
+	limit := admin.BodyLimit(r, a.cluster.Read())
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
 	if err != nil {
 		WriteProblem(w, http.StatusRequestEntityTooLarge,

@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/api/client"
 	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/cluster"
-	"github.com/sallyport-gateway/sallyport/node/api/revoker"
+	"github.com/sallyport-gateway/sallyport/node/admin/revoker"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/api/client"
 	"github.com/sallyport-gateway/sallyport/api/spreadsheet"
 	"github.com/sallyport-gateway/sallyport/api/wire"
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/admin"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -125,7 +125,7 @@ func TestNodeThatStopsOrLeavesHandsOverItsWholeLog_Long(t *testing.T) {
 	found := a.searchCalls("late")
 	assertThat(t, "the last call of each node, without a warning", len(found.Records) == 2 && len(found.Missing) == 0, found)
 	a.waitForCalls("u", 4)
-	v, err := api.VerifyAudit(a.copyDir("left"), heads, "")
+	v, err := admin.VerifyAudit(a.copyDir("left"), heads, "")
 	assertThat(t, "verification to prove the whole copy", err == nil && v.Proven == v.Records && v.Records >= 4, v, err)
 }
 

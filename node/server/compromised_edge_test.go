@@ -18,7 +18,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/admin"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/upstream/assertion"
@@ -184,12 +184,12 @@ func TestEdgeCannotCauseUnlimitedTokenRequests(t *testing.T) {
 
 func TestEdgeCannotRewriteItsAuditLog(t *testing.T) {
 	leader, edge := launchWithEdge(t)
-	verify := func(dir string) (api.AuditVerified, error) {
+	verify := func(dir string) (admin.AuditVerified, error) {
 		var heads wire.List[wire.AuditHead]
 		if err := json.Unmarshal([]byte(leader.admin(http.MethodGet, "/v1/audit/heads", "").body), &heads); err != nil {
 			t.Fatal(err)
 		}
-		return api.VerifyAudit(dir, heads.Items, "")
+		return admin.VerifyAudit(dir, heads.Items, "")
 	}
 	record := func(log *audit.Log, id string) audit.Chain {
 		err := log.Append(t.Context(), audit.Record{ID: id, Kind: auditrecord.KindUse})

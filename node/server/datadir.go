@@ -4,7 +4,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/storage"
-	"github.com/sallyport-gateway/sallyport/node/api/convert"
+	"github.com/sallyport-gateway/sallyport/node/admin/convert"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
 )
 

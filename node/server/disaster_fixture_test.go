@@ -16,8 +16,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/api/client"
 	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api"
-	"github.com/sallyport-gateway/sallyport/node/api/backups"
+	"github.com/sallyport-gateway/sallyport/node/admin"
+	"github.com/sallyport-gateway/sallyport/node/admin/backups"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -129,7 +129,7 @@ func (d *drill) goOn() {
 // restore restores the backup. It returns the dry run's forecast of how many connected accounts will still work.
 func (d *drill) restore() []wire.AccountSurvival {
 	source := func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(d.archive.Bytes())), nil }
-	found, err := api.VerifyBackup(source, d.kek)
+	found, err := admin.VerifyBackup(source, d.kek)
 	d.must(err)
 	leader, target, err := d.client().Leader(d.t.Context())
 	d.must(err)

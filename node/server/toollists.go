@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/admin"
 	"github.com/sallyport-gateway/sallyport/node/gateway"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/gateway/toolreport"
@@ -32,7 +32,7 @@ type toolListRequest struct {
 }
 
 type toolList struct {
-	Tools []api.ListedTool `json:"tools,omitempty"`
+	Tools []admin.ListedTool `json:"tools,omitempty"`
 	// Refusal accompanies an error: see wire.RefusedListError.
 	Refusal string `json:"refusal,omitempty"`
 	// LacksAccount accompanies an error: the administrator must connect an account, or sign in again.
@@ -45,8 +45,8 @@ func newToolLister(regions *regional.Router, g *gateway.Gateway, reporter *toolr
 	return l
 }
 
-// list implements api.Config.ListTools.
-func (l *toolLister) list(ctx context.Context, name, tokenID string) ([]api.ListedTool, error) {
+// list implements admin.Config.ListTools.
+func (l *toolLister) list(ctx context.Context, name, tokenID string) ([]admin.ListedTool, error) {
 	u, ok := l.read().Upstream(name)
 	if !ok {
 		return nil, pipeline.NoUpstream(name)
@@ -62,7 +62,7 @@ func (l *toolLister) list(ctx context.Context, name, tokenID string) ([]api.List
 		return nil, upstream.ErrConnect
 	}
 	if err != nil && result.Output.Refusal != "" {
-		err = &api.RefusedListError{Err: err, Refusal: result.Output.Refusal}
+		err = &admin.RefusedListError{Err: err, Refusal: result.Output.Refusal}
 	}
 	return result.Output.Tools, err
 }
@@ -75,7 +75,7 @@ func (l *toolLister) listHere(ctx context.Context, r toolListRequest) (list tool
 	tools, err := l.gateway.ListTools(ctx, r.Upstream, r.TokenID)
 	l.reporter.Await(ctx, r.Upstream)
 	for _, tool := range tools {
-		var t api.ListedTool
+		var t admin.ListedTool
 		t.Name, _ = tool.Text("name")
 		t.Description, _ = tool.Text("description")
 		t.ReadOnly, t.Destructive = mcp.Hints(tool)

@@ -12,8 +12,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/health"
-	"github.com/sallyport-gateway/sallyport/node/api"
-	"github.com/sallyport-gateway/sallyport/node/api/revoker"
+	"github.com/sallyport-gateway/sallyport/node/admin"
+	"github.com/sallyport-gateway/sallyport/node/admin/revoker"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/audit/clusterlog"
 	"github.com/sallyport-gateway/sallyport/node/audit/copier"
@@ -92,8 +92,8 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 	n.records = records
 	denials := audit.NewDenials()
 	n.denials = denials
-	totals := usage.New(n.audit, api.UsageGroupsOf(c.Read), log)
-	absentTotals := usage.NewAbsent(copies, usage.RemovedSince(c.Read), api.UsageGroupsOf(c.Read), log)
+	totals := usage.New(n.audit, admin.UsageGroupsOf(c.Read), log)
+	absentTotals := usage.NewAbsent(copies, usage.RemovedSince(c.Read), admin.UsageGroupsOf(c.Read), log)
 	longestStaleness := func() time.Duration { return c.Read().LongestStaleness(c.Freshness().Bound()) }
 	n.revoker = &revoker.Revoker{Cluster: c, Audit: n.audit, MaxStaleness: longestStaleness, Logger: log}
 	n.monitor = access.NewMonitor(c, c.Freshness())
@@ -201,7 +201,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 	n.health.Watch(func() []health.Condition { return scim.Conditions(c.Read(), time.Now()) })
 	secrets := vault.New(os.Getenv)
 	n.tools = newToolLister(regions, n.gateway, tools, assertions)
-	admin := api.Config{
+	adminConfig := admin.Config{
 		Store: c, Control: keys.Named(raftfsm.KeyringControl), Data: keys, Session: sessionKeys, Policies: policies,
 		Audit: records, Denials: denials, Monitor: n.monitor, Rewrap: n.key.Rewrap, Confirmations: confirmations,
 		Activity:  activity.Share(c, &n.telemetry.Activity, countCalls(totals), n.health, n.upstreamHealth.Evidence, n.diskForecast()),
@@ -212,11 +212,12 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 		ListTools: n.tools.list,
 		Cluster:   n.clusterAPI, Log: log, Version: n.version, Vault: secrets, Workloads: n.auth,
 	}
-	n.adminAPI = forward.NewAdmin(peers, api.New(admin), n.clusterAPI.ServeNodes)
+	n.adminAPI = forward.NewAdmin(peers, admin.New(adminConfig), n.clusterAPI.ServeNodes)
 	users := userpages.New(userpages.Config{
 		Store: c, Logger: log, Connections: n.creds, Access: userAccess, AdminHome: publicConsolePath(n.cfg), SignIn: signIn,
-		UsesClusterCA: n.cfg.ShowsClusterCA(), MayShareAccount: api.MayShareAccount, Records: records, ServerStates: api.StatesForUsers(admin),
-		Decline: n.gateway.Decline,
+		UsesClusterCA: n.cfg.ShowsClusterCA(), MayShareAccount: admin.MayShareAccount, Records: records,
+		ServerStates: admin.StatesForUsers(adminConfig),
+		Decline:      n.gateway.Decline,
 	})
 	users.AddConsentPage(authServer)
 	users.AddApprovalPages(approvals)
@@ -224,7 +225,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 	n.pages = newPages(c, peers, users, authServer, providers, n.revoker, records, policies.NamesGroup, n.metrics, log, n.inTurn)
 	n.pages.recordConsoleForm = newConsoleSubmissions(c)
 
-	needsVault := func() bool { return peers.IsVoter() && api.UsesVault(c.Read()) }
+	needsVault := func() bool { return peers.IsVoter() && admin.UsesVault(c.Read()) }
 	n.jobs = map[string]func(context.Context){
 		"probe upstreams":      n.upstreamHealth.RunProbes,
 		"probe idle upstreams": func(ctx context.Context) { n.upstreamHealth.RunIdleProbes(ctx, c.Members) },
@@ -271,15 +272,15 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 			network := transport.NewUpstreamTransport(transport.UpstreamLimits{Dialer: n.dialer})
 			defer network.CloseIdleConnections()
 			events.Announce(ctx, events.Config{
-				Store: c, Control: keys.Named(raftfsm.KeyringControl), Survey: api.Surveyor(admin), Network: network,
+				Store: c, Control: keys.Named(raftfsm.KeyringControl), Survey: admin.Surveyor(adminConfig), Network: network,
 				Health: n.health, ConsolePath: publicConsolePath(n.cfg),
-				AccountExpiry: upstream.SharedAccountExpiry, ConnectPage: upstream.ConnectPage, FormerNames: admin.Policies.FormerNames,
+				AccountExpiry: upstream.SharedAccountExpiry, ConnectPage: upstream.ConnectPage, FormerNames: adminConfig.Policies.FormerNames,
 			})
 		}},
 		cluster.LeaderTask{Name: "order certificates", Run: certs.Issuer.Run},
-		cluster.LeaderTask{Name: "keep approved tools", Run: func(ctx context.Context) { api.MaintainPins(ctx, c) }},
-		cluster.LeaderTask{Name: "count risks", Run: func(ctx context.Context) { api.CountRisks(ctx, admin, risks) }},
-		cluster.LeaderTask{Name: "renew secrets from Vault", Run: func(ctx context.Context) { api.RenewSecrets(ctx, admin, n.health) }},
+		cluster.LeaderTask{Name: "keep approved tools", Run: func(ctx context.Context) { admin.MaintainPins(ctx, c) }},
+		cluster.LeaderTask{Name: "count risks", Run: func(ctx context.Context) { admin.CountRisks(ctx, adminConfig, risks) }},
+		cluster.LeaderTask{Name: "renew secrets from Vault", Run: func(ctx context.Context) { admin.RenewSecrets(ctx, adminConfig, n.health) }},
 	)
 	return nil
 }

@@ -39,7 +39,7 @@ var leaves = []string{
 	"internal/workloadclaim", "api/auditrecord", "api/policytext",
 }
 
-// parts lists a node's main components, which by default must not import each other. Higher packages, such as node/gateway, node/api and
+// parts lists a node's main components, which by default must not import each other. Higher packages, such as node/gateway, node/admin and
 // node/server, combine them.
 var parts = []string{
 	"node/identity", "node/policy", "node/audit", "node/upstream", "node/identity/authserver", "node/web/userpages", "node/telemetry",
@@ -53,12 +53,13 @@ var partsAndBelow = slices.Concat(parts, belowParts)
 
 // belowCommands lists the folders that the command line and the demo may import, in order to start nodes and call them.
 var belowCommands = with(leaves,
-	"node/server", "node/api", "cmd/sallyport/host", "crypto", "transport", "internal/pemfile", "internal/durable")
+	"node/server", "node/admin", "cmd/sallyport/host", "crypto", "transport", "internal/pemfile", "internal/durable")
 
 // apiParts orders the packages of the admin API. Each may import only those before it.
 var apiParts = []string{
-	"api/wire", "api/client", "node/api/internal/route", "node/api/internal/lookup", "node/api/internal/resources",
-	"node/api/internal/credentials", "node/api/internal/operations", "node/api/internal/tokens", "node/api/internal/oversight", "node/api",
+	"api/wire", "api/client", "node/admin/internal/route", "node/admin/internal/lookup", "node/admin/internal/resources",
+	"node/admin/internal/credentials", "node/admin/internal/operations", "node/admin/internal/tokens", "node/admin/internal/oversight",
+	"node/admin",
 }
 
 // allowed maps each folder to the other folders that its packages may import. The longest matching folder applies. A package without
@@ -129,18 +130,22 @@ var allowed = map[string][]string{
 	"node/policy/dailycap":    with(belowParts, "node/identity"),
 	// The web pages for users may import these other components, because they are the user interface to them.
 	"node/web/userpages": with(belowParts,
-		"node/upstream", "node/identity/authserver", "node/audit", "node/policy/toolset", "node/identity", "node/policy/approval", "node/web/frame",
+		"node/upstream", "node/identity/authserver", "node/audit", "node/policy/toolset", "node/identity", "node/policy/approval",
+		"node/web/frame",
 		"node/web/once"),
 
 	"node/gateway": with(partsAndBelow,
-		"node/identity/access", "node/policy/approval", "node/upstream/assertion", "node/policy/callmark", "node/policy/dailycap", "node/upstream/presented"),
-	"node/api": with(partsAndBelow,
-		"node/identity/access", "node/policy/approval", "node/telemetry/chat", "node/policy/dailycap", "node/keys/signing", "node/keys/vault", "node/upstream/regional"),
-	"node/forward": with(belowParts, "node/api", "node/identity/authserver", "node/web/userpages", "node/identity/scim"),
+		"node/identity/access", "node/policy/approval", "node/upstream/assertion", "node/policy/callmark", "node/policy/dailycap",
+		"node/upstream/presented"),
+	"node/admin": with(partsAndBelow,
+		"node/identity/access", "node/policy/approval", "node/telemetry/chat", "node/policy/dailycap", "node/keys/signing",
+		"node/keys/vault", "node/upstream/regional"),
+	"node/forward": with(belowParts, "node/admin", "node/identity/authserver", "node/web/userpages", "node/identity/scim"),
 	// The admin console may not import cluster or raftfsm, because it must read and change the state only through the admin API.
-	"node/web/adminconsole": with(leaves, "node/api", "node/web/frame", "node/web/once", "crypto"),
+	"node/web/adminconsole": with(leaves, "node/admin", "node/web/frame", "node/web/once", "crypto"),
 	"node/server": with(partsAndBelow,
-		"node/identity/access", "node/server/acme", "node/api", "node/policy/approval", "node/upstream/assertion", "node/policy/callmark", "node/telemetry/chat", "node/policy/dailycap",
+		"node/identity/access", "node/server/acme", "node/admin", "node/policy/approval", "node/upstream/assertion", "node/policy/callmark",
+		"node/telemetry/chat", "node/policy/dailycap",
 		"node/forward", "node/gateway",
 		"node/keys/nodekey", "node/keys/vault", "node/upstream/presented", "node/upstream/regional", "node/web/adminconsole", "node/web/once"),
 
@@ -151,7 +156,7 @@ var allowed = map[string][]string{
 
 	// The remaining folders are for tests and benchmarks. No rule lets product code import them.
 	"bench": {
-		"transport", "crypto", "internal/mcp", "node/server", "node/api", "node/upstream", "node/audit", "node/policy", "cluster", "raftfsm",
+		"transport", "crypto", "internal/mcp", "node/server", "node/admin", "node/upstream", "node/audit", "node/policy", "cluster", "raftfsm",
 		"internal",
 	},
 	"internal/testing/acmetest":    nil,
@@ -421,9 +426,9 @@ func TestLayoutCheckDetectsForbiddenImportsAndStyleViolations(t *testing.T) {
 		"doc in a test does not count":      {"crypto/a_test.go", imports(), ""},
 		"init":                              {"crypto/a.go", doc + "package p\nfunc init() {}\n", "has a func init"},
 		"method named init":                 {"crypto/a.go", doc + "package p\ntype t int\nfunc (t) init() {}\n", ""},
-		"folder named utils":                {"node/api/utils/a.go", imports(), "package name utils is too vague"},
-		"package named common":              {"node/api/shared/a.go", doc + "package common\n", "package name common is too vague"},
-		"test package named helpers":        {"node/api/shared/a_test.go", doc + "package helpers_test\n", "package name helpers is too vague"},
+		"folder named utils":                {"node/admin/utils/a.go", imports(), "package name utils is too vague"},
+		"package named common":              {"node/admin/shared/a.go", doc + "package common\n", "package name common is too vague"},
+		"test package named helpers":        {"node/admin/shared/a_test.go", doc + "package helpers_test\n", "package name helpers is too vague"},
 		"a long line":                       {"crypto/a.go", imports("fmt") + "\n//" + strings.Repeat("x", 139), "more than 140 characters"},
 		"field in an if":                    {"crypto/a.go", function("if a.b = nil; ok {}"), "a.go:3: the header assigns to a.b"},
 		"field in an else if":               {"crypto/a.go", function("if ok {} else if err, a.b = f(); ok {}"), "assigns to a.b"},
@@ -434,8 +439,8 @@ func TestLayoutCheckDetectsForbiddenImportsAndStyleViolations(t *testing.T) {
 		"&& after ||, in a test":            {"crypto/a_test.go", function("_ = a || b || c && d"), "put parentheses around c && d"},
 		"operators in parentheses":          {"crypto/a.go", function("_ = (a && b) || (c && (d || e))"), ""},
 		"request without a time":            {"crypto/a.go", function("_ = policy.Request{Agent: a}"), "use policy.NewRequest"},
-		"upstream in a message":             {"node/api/a.go", function(`f("there is no upstream %q")`), `say "server"`},
-		"upstream as a field":               {"node/api/a.go", function(`f("give upstream or labels")`), ""},
+		"upstream in a message":             {"node/admin/a.go", function(`f("there is no upstream %q")`), `say "server"`},
+		"upstream as a field":               {"node/admin/a.go", function(`f("give upstream or labels")`), ""},
 		"ignored by go":                     {"interop/node_modules/x/a.go", imports("sallyport/cmd/sallyport/cli"), ""},
 	}
 	for name, test := range tests {

@@ -19,7 +19,7 @@ func upstreamInMessages(positions *token.FileSet, name string, file *ast.File) (
 	folder, _, _ := strings.Cut(name, "/")
 	isProduct := slices.Contains([]string{"cmd", "node", "internal", "transport"}, folder)
 	translatesWord := name == "cmd/sallyport/cli/server_word.go" || name == "api/wire/revocations.go"
-	isExempt := translatesWord || (within(name, "node/api") && path.Base(name) == "api.go")
+	isExempt := translatesWord || (within(name, "node/admin") && path.Base(name) == "api.go")
 	if !isProduct || isExempt || strings.HasSuffix(name, "_test.go") {
 		return nil
 	}

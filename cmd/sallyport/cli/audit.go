@@ -19,7 +19,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/internal/timetext"
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/admin"
 )
 
 func (a *app) audit() *cobra.Command {
@@ -195,19 +195,19 @@ place, because a copy that you make lacks the newest records.
 }
 
 // verifyWhenCopied verifies a voter's copy again if the last reported record may still be on its way.
-func verifyWhenCopied(ctx context.Context, dir string, heads []*wire.AuditHead, formerCluster string) (api.AuditVerified, error) {
+func verifyWhenCopied(ctx context.Context, dir string, heads []*wire.AuditHead, formerCluster string) (admin.AuditVerified, error) {
 	const copyDelay = 2 * time.Second
-	found, err := api.VerifyAudit(dir, heads, formerCluster)
+	found, err := admin.VerifyAudit(dir, heads, formerCluster)
 	if !found.IsBehind {
 		return found, err
 	}
 	if err := retry.Sleep(ctx, copyDelay); err != nil {
-		return api.AuditVerified{}, err
+		return admin.AuditVerified{}, err
 	}
-	return api.VerifyAudit(dir, heads, formerCluster)
+	return admin.VerifyAudit(dir, heads, formerCluster)
 }
 
-func verifiedRows(t *table, found api.AuditVerified) {
+func verifiedRows(t *table, found admin.AuditVerified) {
 	t.row("NODE", "RECORDS", "PROVEN", "UNTIL", "CUT OFF BY CRASHES")
 	t.row(found.Node, strconv.Itoa(found.Records), strconv.Itoa(found.Proven), formatTime(found.Until), strconv.Itoa(found.Cut))
 	for _, stop := range found.UncleanStops {

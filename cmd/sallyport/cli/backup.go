@@ -9,7 +9,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/api/client"
 	"github.com/sallyport-gateway/sallyport/api/wire"
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/admin"
 )
 
 func (a *app) backup() *cobra.Command {
@@ -43,7 +43,7 @@ leave this machine.`,
 		if err != nil {
 			return err
 		}
-		found, err := api.VerifyBackup(source, kek)
+		found, err := admin.VerifyBackup(source, kek)
 		if err != nil {
 			return err
 		}

@@ -17,7 +17,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/textfile"
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/admin"
 	"github.com/sallyport-gateway/sallyport/node/keys/nodekey"
 )
 
@@ -122,7 +122,7 @@ authentic and that every secret in it can be decrypted.`,
 			if err != nil {
 				return err
 			}
-			found, err := api.InspectBackup(source, kek)
+			found, err := admin.InspectBackup(source, kek)
 			if err != nil {
 				return err
 			}
@@ -136,7 +136,7 @@ authentic and that every secret in it can be decrypted.`,
 	return c
 }
 
-func checkSealedValues(i api.BackupInspection) error {
+func checkSealedValues(i admin.BackupInspection) error {
 	if i.Values != nil && i.Values.Failed > 0 {
 		return fmt.Errorf("%d sealed values cannot be decrypted or restored: they were corrupt before the archive was saved", i.Values.Failed)
 	}
@@ -156,7 +156,7 @@ func archiveWarnings(m wire.BackupMeta) (warnings []string) {
 	return warnings
 }
 
-func printInspection(t *table, i api.BackupInspection) {
+func printInspection(t *table, i admin.BackupInspection) {
 	t.row("cluster", i.Cluster)
 	t.row("index", fmt.Sprint(i.Index))
 	t.row("incarnation", fmt.Sprint(i.Incarnation))

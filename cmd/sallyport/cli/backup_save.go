@@ -18,9 +18,9 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/internal/durable"
-	"github.com/sallyport-gateway/sallyport/node/api"
-	"github.com/sallyport-gateway/sallyport/node/api/backups"
-	"github.com/sallyport-gateway/sallyport/node/api/convert"
+	"github.com/sallyport-gateway/sallyport/node/admin"
+	"github.com/sallyport-gateway/sallyport/node/admin/backups"
+	"github.com/sallyport-gateway/sallyport/node/admin/convert"
 	"github.com/sallyport-gateway/sallyport/node/keys/nodekey"
 	"github.com/sallyport-gateway/sallyport/node/server"
 )
@@ -176,7 +176,7 @@ func (s *backupSaver) verifyWithKey(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
-	found, err := api.InspectBackup(source, kek)
+	found, err := admin.InspectBackup(source, kek)
 	return cmp.Or(err, checkSealedValues(found))
 }
 

@@ -9,7 +9,7 @@ import (
 	cipher "filippo.io/age"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/admin"
 	"github.com/sallyport-gateway/sallyport/node/keys/kms"
 	"github.com/sallyport-gateway/sallyport/node/keys/nodekey"
 )
@@ -47,8 +47,8 @@ func (f *archive) unwrapKey(ctx context.Context, identities []cipher.Identity) (
 
 // wrappedKeys returns the wrapped keys that open the archive, starting with those of the service in --key. It fails if there is none.
 func (f *archive) wrappedKeys(identities []cipher.Identity) ([]*nodekey.Wrapped, error) {
-	read := func(path string) (api.BackupInspection, error) {
-		return api.VerifyBackup(func() (io.ReadCloser, error) { return openArchive(path, identities) }, nil)
+	read := func(path string) (admin.BackupInspection, error) {
+		return admin.VerifyBackup(func() (io.ReadCloser, error) { return openArchive(path, identities) }, nil)
 	}
 	target, err := read(f.path)
 	source := target

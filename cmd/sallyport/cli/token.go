@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/api/manifest"
 	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/internal/timetext"
-	"github.com/sallyport-gateway/sallyport/node/api/tokenref"
+	"github.com/sallyport-gateway/sallyport/node/admin/tokenref"
 )
 
 func (a *app) token() *cobra.Command {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/api/manifest"
 	"github.com/sallyport-gateway/sallyport/api/wire"
-	"github.com/sallyport-gateway/sallyport/node/api/offline"
+	"github.com/sallyport-gateway/sallyport/node/admin/offline"
 )
 
 // offlineFiles holds the flags of the commands that check files without a cluster.

@@ -13,8 +13,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/health"
-	"github.com/sallyport-gateway/sallyport/node/api/backups"
-	"github.com/sallyport-gateway/sallyport/node/api/revoker"
+	"github.com/sallyport-gateway/sallyport/node/admin/backups"
+	"github.com/sallyport-gateway/sallyport/node/admin/revoker"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -29,7 +29,7 @@ type Config struct {
 	LeaveCluster func(context.Context) error
 }
 
-// Cluster implements api.Cluster.
+// Cluster implements admin.Cluster.
 type Cluster struct {
 	Config
 }
@@ -37,7 +37,7 @@ type Cluster struct {
 // New returns a Cluster.
 func New(c Config) *Cluster { return &Cluster{c} }
 
-// Status implements api.Cluster.
+// Status implements admin.Cluster.
 func (c *Cluster) Status(context.Context) wire.Status {
 	s := c.Node.Status()
 	out := wire.Status{
@@ -75,7 +75,7 @@ func raftState(s string) string {
 	return "follower"
 }
 
-// Fresh implements api.Cluster.
+// Fresh implements admin.Cluster.
 func (c *Cluster) Fresh() error { return c.Node.Freshness().Check() }
 
 // ServeNodes lists the nodes that clients may use. It needs no token: the list holds no secret, and the addresses are signed.
@@ -97,7 +97,7 @@ func (c *Cluster) ServeNodes(w http.ResponseWriter, _ *http.Request) {
 	_, _ = w.Write(body)
 }
 
-// Members implements api.Cluster.
+// Members implements admin.Cluster.
 func (c *Cluster) Members(context.Context) []wire.Member {
 	out := []wire.Member{}
 	for _, m := range c.Node.Members() {
@@ -121,13 +121,13 @@ func (c *Cluster) Members(context.Context) []wire.Member {
 	return out
 }
 
-// NewJoinToken implements api.Cluster.
+// NewJoinToken implements admin.Cluster.
 func (c *Cluster) NewJoinToken(ctx context.Context, terms cluster.JoinTerms) (crypto.Secret, *raftfsm.JoinToken, error) {
 	text, record, _, err := c.Node.NewJoinToken(ctx, terms)
 	return text, record, err
 }
 
-// RemoveNode implements api.Cluster.
+// RemoveNode implements admin.Cluster.
 func (c *Cluster) RemoveNode(ctx context.Context, r cluster.Removal) error {
 	_, err := c.Node.RemoveNode(ctx, r)
 	if err == nil && !r.IsCompromised { // the withdrawal of a compromised node's signing keys must not wait
@@ -136,36 +136,36 @@ func (c *Cluster) RemoveNode(ctx context.Context, r cluster.Removal) error {
 	return err
 }
 
-// RemovedUnderAllowance implements api.Cluster.
+// RemovedUnderAllowance implements admin.Cluster.
 func (c *Cluster) RemovedUnderAllowance() map[string]time.Time { return c.Node.RemovedUnderAllowance() }
 
-// PromoteNode implements api.Cluster.
+// PromoteNode implements admin.Cluster.
 func (c *Cluster) PromoteNode(ctx context.Context, id string) error {
 	_, err := c.Node.PromoteNode(ctx, id)
 	return err
 }
 
-// Transfer implements api.Cluster.
+// Transfer implements admin.Cluster.
 func (c *Cluster) Transfer(_ context.Context, to string) error { return c.Node.Transfer(to) }
 
-// Leave implements api.Cluster.
+// Leave implements admin.Cluster.
 func (c *Cluster) Leave(ctx context.Context) error { return c.LeaveCluster(ctx) }
 
-// MaxStaleness implements api.Cluster.
+// MaxStaleness implements admin.Cluster.
 func (c *Cluster) MaxStaleness() time.Duration { return c.Node.Freshness().Bound() }
 
-// LongestAllowance implements api.Cluster.
+// LongestAllowance implements admin.Cluster.
 func (c *Cluster) LongestAllowance() time.Duration { return c.Node.Proofs.LongestAllowance() }
 
-// Keyrings implements api.Cluster.
+// Keyrings implements admin.Cluster.
 func (c *Cluster) Keyrings() []keyrings.KeyringStatus { return c.Node.KeyringStatus() }
 
-// RotateKeys implements api.Cluster.
+// RotateKeys implements admin.Cluster.
 func (c *Cluster) RotateKeys(ctx context.Context, names []string) error {
 	return c.Node.RotateKeys(ctx, names...)
 }
 
-// RotateCA implements api.Cluster.
+// RotateCA implements admin.Cluster.
 func (c *Cluster) RotateCA(ctx context.Context, force bool) (cluster.CAStep, error) {
 	return c.Node.RotateCA(ctx, force)
 }
@@ -173,10 +173,10 @@ func (c *Cluster) RotateCA(ctx context.Context, force bool) (cluster.CAStep, err
 // CatchUp brings the local replica up to date, for a caller whose token it does not know. Anyone can invent tokens, so its cost is limited.
 func (c *Cluster) CatchUp(ctx context.Context) error { return c.Node.CatchUpBriefly(ctx) }
 
-// Backups implements api.Cluster.
+// Backups implements admin.Cluster.
 func (c *Cluster) Backups() backups.Cluster { return c.Node }
 
-// Revoke implements api.Cluster.
+// Revoke implements admin.Cluster.
 func (c *Cluster) Revoke(ctx context.Context, e revoker.Request) (revoker.Ended, error) {
 	return c.Revoker.Revoke(ctx, e)
 }

@@ -13,7 +13,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/api/client"
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/admin"
 )
 
 func TestUntrustedTextIsEscaped(t *testing.T) {
@@ -90,7 +90,7 @@ func TestEveryConsoleRouteEnforcesSignInCSRFAndReadOnlyChecks(t *testing.T) {
 
 func TestConsoleRoutesReferOnlyToExistingAPIOperations(t *testing.T) {
 	w := httptest.NewRecorder()
-	api.New(api.Config{}).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/v1/openapi.json", http.NoBody))
+	admin.New(admin.Config{}).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/v1/openapi.json", http.NoBody))
 	for key, route := range routes() {
 		if route.operation != "" && !strings.Contains(w.Body.String(), `"operationId":"`+route.operation+`"`) {
 			t.Errorf("%s names the unknown operation %s", key, route.operation)

@@ -3,7 +3,7 @@ package adminconsole
 import (
 	"io"
 
-	"github.com/sallyport-gateway/sallyport/node/api/backups"
+	"github.com/sallyport-gateway/sallyport/node/admin/backups"
 )
 
 func keysPage(q *request) error {

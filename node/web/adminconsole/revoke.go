@@ -4,7 +4,7 @@ import (
 	"net/http"
 
 	"github.com/sallyport-gateway/sallyport/api/wire"
-	"github.com/sallyport-gateway/sallyport/node/api/tokenref"
+	"github.com/sallyport-gateway/sallyport/node/admin/tokenref"
 )
 
 // revoke submits a revocation and redirects to its progress page. A user who revokes their own session could not load that page, so the

@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/internal/textfile"
-	"github.com/sallyport-gateway/sallyport/node/api/references"
+	"github.com/sallyport-gateway/sallyport/node/admin/references"
 )
 
 // mostToolBoxes limits the tools in the form of a tool set. A search leads to the others.

@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/api/client"
 	"github.com/sallyport-gateway/sallyport/api/manifest"
 	"github.com/sallyport-gateway/sallyport/api/wire"
-	"github.com/sallyport-gateway/sallyport/node/api/references"
+	"github.com/sallyport-gateway/sallyport/node/admin/references"
 )
 
 // upstreamRoutes returns the routes of the pages about upstreams, their tools and who may use them.
