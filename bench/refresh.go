@@ -19,8 +19,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/node/audit"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
-	"github.com/sallyport-gateway/sallyport/node/upstream/outbox"
+	"github.com/sallyport-gateway/sallyport/node/credential"
+	"github.com/sallyport-gateway/sallyport/node/credential/outbox"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -141,21 +141,21 @@ func (g *group) waitVoters(ctx context.Context, count int) error {
 	}
 }
 
-// localLeader implements upstream.Leader on the leader itself.
+// localLeader implements credential.Leader on the leader itself.
 type localLeader struct{ *cluster.Node }
 
 var errMoved = errors.New("leadership moved to another node, which does not refresh credentials in this benchmark")
 
-// Obtain implements upstream.Leader.
+// Obtain implements credential.Leader.
 func (localLeader) Obtain(context.Context, string, uint64) error { return errMoved }
 
-// Deliver implements upstream.Leader.
+// Deliver implements credential.Leader.
 func (o localLeader) Deliver(ctx context.Context, c raftfsm.Command) error {
 	_, err := o.Apply(ctx, c)
 	return err
 }
 
-// CatchUp implements upstream.Leader.
+// CatchUp implements credential.Leader.
 func (o localLeader) CatchUp(ctx context.Context) error {
 	index, err := o.ReadIndex(ctx)
 	if err != nil {
@@ -164,7 +164,7 @@ func (o localLeader) CatchUp(ctx context.Context) error {
 	return o.State().WaitApplied(ctx, index)
 }
 
-// WaitFresh implements upstream.Leader.
+// WaitFresh implements credential.Leader.
 func (o localLeader) WaitFresh(ctx context.Context) error { return o.Freshness().Wait(ctx) }
 
 // leaderStats holds the leader's commit rate, memory and CPU use while it refreshes the credentials.
@@ -205,7 +205,7 @@ func (s storm) run(ctx context.Context, l *cluster.Node, dir string, accounts []
 }
 
 // newManager builds a node's credential manager, as package server does.
-func newManager(l *cluster.Node, dir string) (*upstream.Manager, func() error, error) {
+func newManager(l *cluster.Node, dir string) (*credential.Manager, func() error, error) {
 	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError}))
 	records, err := audit.Open(audit.Config{Dir: filepath.Join(dir, "audit"), Node: l.ID(), Low: l.Disk().Low})
 	if err != nil {
@@ -215,9 +215,9 @@ func newManager(l *cluster.Node, dir string) (*upstream.Manager, func() error, e
 	if err != nil {
 		return nil, nil, errors.Join(err, records.Close())
 	}
-	pool := upstream.NewPool()
-	m := upstream.New(upstream.Config{
-		Store: l, Keys: l.Keys(), Leader: func(*upstream.Manager) upstream.Leader { return localLeader{l} }, Pool: pool, Node: l.ID(),
+	pool := credential.NewPool()
+	m := credential.New(credential.Config{
+		Store: l, Keys: l.Keys(), Leader: func(*credential.Manager) credential.Leader { return localLeader{l} }, Pool: pool, Node: l.ID(),
 		Process: "bench", Outbox: box, Version: "bench", Logger: log,
 		MayUse: func(ctx context.Context, name, credential string) error {
 			if err := l.Freshness().Check(); err != nil {

@@ -29,11 +29,11 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/admin/internal/tokens"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/audit/usage"
+	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/node/identity/access"
 	"github.com/sallyport-gateway/sallyport/node/identity/admins"
 	"github.com/sallyport-gateway/sallyport/node/identity/authserver"
 	"github.com/sallyport-gateway/sallyport/node/telemetry/activity"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -80,10 +80,10 @@ type Config struct {
 	// NodeFiles returns the files that describe this process in a bug report.
 	NodeFiles func() (map[string][]byte, error)
 	// Discover probes an MCP server that has not been applied as an upstream yet.
-	Discover  func(context.Context, *raftfsm.Upstream, upstream.PreviewCredential) (upstream.Preview, error)
+	Discover  func(context.Context, *raftfsm.Upstream, credential.PreviewCredential) (credential.Preview, error)
 	Refresher credentials.Refresher
 	// ListTools fetches an upstream's tool list. token is the id of the admin token that requested it. The error is
-	// upstream.ErrConnect if that token's user must connect an account first.
+	// credential.ErrConnect if that token's user must connect an account first.
 	ListTools func(ctx context.Context, upstream, token string) ([]ListedTool, error)
 	Log       *slog.Logger
 	Version   string

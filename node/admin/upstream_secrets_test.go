@@ -16,7 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/pemfile"
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
-	"github.com/sallyport-gateway/sallyport/node/upstream/credentialparts"
+	"github.com/sallyport-gateway/sallyport/node/credential/credentialparts"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

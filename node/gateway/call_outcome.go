@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/node/credential"
+	"github.com/sallyport-gateway/sallyport/node/credential/availability"
+	"github.com/sallyport-gateway/sallyport/node/credential/presented"
 	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/identity/access"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
-	"github.com/sallyport-gateway/sallyport/node/upstream/availability"
-	"github.com/sallyport-gateway/sallyport/node/upstream/presented"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -22,7 +22,7 @@ import (
 const longWait = 25 * time.Second
 
 // CallObserver learns what the end of a request shows about the health of its upstream. It must not block.
-type CallObserver func(*raftfsm.Upstream, upstream.Call)
+type CallObserver func(*raftfsm.Upstream, credential.Call)
 
 // observe ignores the requests that got no permit, and the failures for which a caller, a credential or the gateway is responsible.
 func (o CallObserver) observe(req *pipeline.Request, out *pipeline.Outcome, failure *pipeline.Error) {
@@ -32,11 +32,14 @@ func (o CallObserver) observe(req *pipeline.Request, out *pipeline.Outcome, fail
 	if !req.WantsResponse() || req.IsAggregate() || isAnsweredBySession(req) {
 		return
 	}
-	var call upstream.Call
+	var call credential.Call
 	var ok bool
 	switch {
 	case out.Status == pipeline.Cancelled && req.Is("tools/call") && time.Since(req.Began) >= longWait:
-		call, ok = upstream.Call{Outcome: upstream.CallInDoubt, Err: errors.New("a call was cancelled after a long wait for its result")}, true
+		call, ok = credential.Call{
+			Outcome: credential.CallInDoubt,
+			Err:     errors.New("a call was cancelled after a long wait for its result"),
+		}, true
 	case failure != nil:
 		call, ok = judgeFailure(req, out, failure)
 	case req.Upstream.IsREST():
@@ -54,22 +57,22 @@ func (o CallObserver) observe(req *pipeline.Request, out *pipeline.Outcome, fail
 }
 
 // judgeFailure judges a request that the gateway has answered with an error of its own. ok is false if that shows nothing.
-func judgeFailure(req *pipeline.Request, out *pipeline.Outcome, failure *pipeline.Error) (_ upstream.Call, ok bool) {
+func judgeFailure(req *pipeline.Request, out *pipeline.Outcome, failure *pipeline.Error) (_ credential.Call, ok bool) {
 	u := req.Upstream
 	isForbidden := errors.Is(failure, pipeline.ErrRequestForbidden)
 	switch {
 	case isForbidden && u.PerUser(): // the refusal may concern only this user, and connecting again would not help
-		return upstream.Call{}, false
+		return credential.Call{}, false
 	case isForbidden, errors.Is(failure, backend.ErrForbidden) && !u.PerUser(): // a credential's condition counts only 401
-		return upstream.Call{Outcome: upstream.CallFailed, Err: errRefusesGateway(u, http.StatusForbidden)}, true
+		return credential.Call{Outcome: credential.CallFailed, Err: errRefusesGateway(u, http.StatusForbidden)}, true
 	case errors.Is(failure, pipeline.ErrCredentialRefused):
 		stopsEveryCaller := !u.DistinguishesCallers() && !presented.Applies(u, req.Caller)
-		call := upstream.Call{Outcome: upstream.CallRejected, Err: errRefusesGateway(u, http.StatusUnauthorized), IsFault: stopsEveryCaller}
+		call := credential.Call{Outcome: credential.CallRejected, Err: errRefusesGateway(u, http.StatusUnauthorized), IsFault: stopsEveryCaller}
 		return call, !u.PerUser() || req.IsEssential()
-	case errors.As(failure, new(*upstream.ScopeError)):
-		return upstream.Call{Outcome: upstream.CallLacksScope, Err: failure}, true
+	case errors.As(failure, new(*credential.ScopeError)):
+		return credential.Call{Outcome: credential.CallLacksScope, Err: failure}, true
 	case failure.Status != pipeline.UpstreamError, failure.Blame != pipeline.BlameUpstream, errors.Is(failure, access.ErrUpstreamChanged):
-		return upstream.Call{}, false
+		return credential.Call{}, false
 	}
 	answer := answerBehind(req, out, failure)
 	call := answer.judge(u, failure)
@@ -81,7 +84,7 @@ func judgeFailure(req *pipeline.Request, out *pipeline.Outcome, failure *pipelin
 }
 
 // judgeReply judges a request that an MCP server has replied to, or the gateway in its place.
-func judgeReply(req *pipeline.Request, out *pipeline.Outcome) (_ upstream.Call, ok bool) {
+func judgeReply(req *pipeline.Request, out *pipeline.Outcome) (_ credential.Call, ok bool) {
 	u := req.Upstream
 	switch {
 	case out.UpstreamStatus == http.StatusTooManyRequests, availability.IsDownStatus(out.UpstreamStatus):
@@ -90,25 +93,25 @@ func judgeReply(req *pipeline.Request, out *pipeline.Outcome) (_ upstream.Call, 
 		answer := failedAnswer{method: req.Method(), status: out.UpstreamStatus, code: mcp.CodeInternal}
 		return answer.judge(u, fmt.Errorf("server %s responds with an internal error (%s)", u.Name, out.Code)), true
 	case out.Status != "" && out.Status != pipeline.OK && out.Status != pipeline.ToolError:
-		return upstream.Call{}, false
+		return credential.Call{}, false
 	case req.Is("tools/call"), req.Is("prompts/get"), req.Is("resources/read"), req.Admin:
-		return upstream.Call{Outcome: upstream.CallAnswered}, true
+		return credential.Call{Outcome: credential.CallAnswered}, true
 	}
-	return upstream.Call{Outcome: upstream.CallMayBeCached}, true
+	return credential.Call{Outcome: credential.CallMayBeCached}, true
 }
 
 // judgeREST judges a request that a REST API has answered, or the gateway in its place. The gateway's answers show nothing about the API.
 // Nor do its refusals, and any caller may be able to provoke a status such as 500 with arguments, which therefore raises no alert.
-func judgeREST(req *pipeline.Request, out *pipeline.Outcome) (_ upstream.Call, ok bool) {
+func judgeREST(req *pipeline.Request, out *pipeline.Outcome) (_ credential.Call, ok bool) {
 	switch {
 	case !req.Is("tools/call"):
-		return upstream.Call{}, false
+		return credential.Call{}, false
 	case availability.IsDownStatus(out.UpstreamStatus):
-		return upstream.Call{Outcome: upstream.CallFailed, Err: errStatus(req.Upstream, out.UpstreamStatus), IsFault: true}, true
+		return credential.Call{Outcome: credential.CallFailed, Err: errStatus(req.Upstream, out.UpstreamStatus), IsFault: true}, true
 	case out.UpstreamStatus >= http.StatusInternalServerError:
-		return upstream.Call{Outcome: upstream.CallInDoubt, Err: errStatus(req.Upstream, out.UpstreamStatus), IsFault: true}, true
+		return credential.Call{Outcome: credential.CallInDoubt, Err: errStatus(req.Upstream, out.UpstreamStatus), IsFault: true}, true
 	}
-	return upstream.Call{Outcome: upstream.CallAnswered}, out.Status == "" || out.Status == pipeline.OK
+	return credential.Call{Outcome: credential.CallAnswered}, out.Status == "" || out.Status == pipeline.OK
 }
 
 func errRefusesGateway(u *raftfsm.Upstream, status int) error {
@@ -135,14 +138,14 @@ func (o CallObserver) observeTest(u *raftfsm.Upstream, err error) {
 	if reply, ok := errors.AsType[*pipeline.ReplyError](err); ok { // every administrator reads conditions, so omit the upstream's words
 		err = fmt.Errorf("the server answers a test with error %d", reply.Code)
 	}
-	o(u, upstream.Call{Outcome: upstream.CallInDoubt, Err: err, IsFault: !u.IsREST()}) // a REST API is not asked for its tools
+	o(u, credential.Call{Outcome: credential.CallInDoubt, Err: err, IsFault: !u.IsREST()}) // a REST API is not asked for its tools
 }
 
 // observeTimeout reports a subrequest that /mcp has given up after the upstream's timeout. To observe, that looks like a cancellation.
 func (o CallObserver) observeTimeout(req *pipeline.Request, out *pipeline.Outcome) {
 	if o != nil && out.IsUse && req.IsEssential() {
 		err := pipeline.UpstreamFailure(req, pipeline.ErrTimeout, "")
-		o(req.Upstream, upstream.Call{Outcome: upstream.CallInDoubt, Err: err, IsFault: true})
+		o(req.Upstream, credential.Call{Outcome: credential.CallInDoubt, Err: err, IsFault: true})
 	}
 }
 
@@ -168,27 +171,27 @@ func answerBehind(req *pipeline.Request, out *pipeline.Outcome, failure error) f
 }
 
 // judge describes the call that the answer has failed with err.
-func (a failedAnswer) judge(u *raftfsm.Upstream, err error) upstream.Call {
+func (a failedAnswer) judge(u *raftfsm.Upstream, err error) credential.Call {
 	outcome := a.classify(u)
-	return upstream.Call{Outcome: outcome, Err: err, IsFault: outcome == upstream.CallFailed && a.status >= http.StatusInternalServerError}
+	return credential.Call{Outcome: outcome, Err: err, IsFault: outcome == credential.CallFailed && a.status >= http.StatusInternalServerError}
 }
 
 // classify decides whether the answer may concern only its caller.
-func (a failedAnswer) classify(u *raftfsm.Upstream) upstream.CallOutcome {
+func (a failedAnswer) classify(u *raftfsm.Upstream) credential.CallOutcome {
 	hasOwnAccount := u.PerUser() || u.Source() == raftfsm.SourceAssertion
 	// Every client needs these methods, and they have no arguments that a caller could get wrong.
 	isBasic := a.method == "initialize" || a.method == "server/discover" || a.method == "tools/list"
 	switch {
 	case a.status == http.StatusTooManyRequests:
 		if hasOwnAccount {
-			return upstream.CallFailedForCaller
+			return credential.CallFailedForCaller
 		}
 	case a.code == mcp.CodeInternal && a.status <= http.StatusInternalServerError: // many servers answer so for a tool that throws
 		if !isBasic || u.DistinguishesCallers() {
-			return upstream.CallFailedForCaller
+			return credential.CallFailedForCaller
 		}
 	}
-	return upstream.CallFailed
+	return credential.CallFailed
 }
 
 // isAnsweredBySession reports whether the session that the gateway keeps answers a request, which then shows nothing about the upstream.

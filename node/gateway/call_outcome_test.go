@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/identity"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -21,17 +21,17 @@ func TestHTTPErrorsCountAgainstUpstreamHealthUnlessTheyMayBeSpecificToOneUser(t 
 	for _, c := range []struct {
 		status   int
 		eachUser bool
-		want     []upstream.CallOutcome
+		want     []credential.CallOutcome
 	}{
-		{http.StatusUnauthorized, false, []upstream.CallOutcome{upstream.CallRejected}},
-		{http.StatusForbidden, false, []upstream.CallOutcome{upstream.CallFailed}},
+		{http.StatusUnauthorized, false, []credential.CallOutcome{credential.CallRejected}},
+		{http.StatusForbidden, false, []credential.CallOutcome{credential.CallFailed}},
 		{http.StatusForbidden, true, nil},
-		{http.StatusTooManyRequests, false, []upstream.CallOutcome{upstream.CallFailed}},
-		{http.StatusTooManyRequests, true, []upstream.CallOutcome{upstream.CallFailedForCaller}},
-		{http.StatusBadGateway, true, []upstream.CallOutcome{upstream.CallFailed}},
+		{http.StatusTooManyRequests, false, []credential.CallOutcome{credential.CallFailed}},
+		{http.StatusTooManyRequests, true, []credential.CallOutcome{credential.CallFailedForCaller}},
+		{http.StatusBadGateway, true, []credential.CallOutcome{credential.CallFailed}},
 	} {
-		var got []upstream.CallOutcome
-		observer := CallObserver(func(_ *raftfsm.Upstream, call upstream.Call) { got = append(got, call.Outcome) })
+		var got []credential.CallOutcome
+		observer := CallObserver(func(_ *raftfsm.Upstream, call credential.Call) { got = append(got, call.Outcome) })
 		req := &pipeline.Request{
 			Caller:   identity.Caller{Agent: &raftfsm.Agent{Name: "A"}},
 			Upstream: &raftfsm.Upstream{Name: "crm", Grant: raftfsm.GrantStatic, EachUser: c.eachUser},
@@ -49,7 +49,7 @@ func TestHTTPErrorsCountAgainstUpstreamHealthUnlessTheyMayBeSpecificToOneUser(t 
 func TestRequestsAnsweredByTheGatewayDoNotMarkTheUpstreamHealthy(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		var observed atomic.Int32
-		r.gateway.cfg.Calls = func(*raftfsm.Upstream, upstream.Call) { observed.Add(1) }
+		r.gateway.cfg.Calls = func(*raftfsm.Upstream, credential.Call) { observed.Add(1) }
 		s := r.upstream("u", &server{modern: true})
 		c := r.agent("A", "u").initialize()
 		s.down.Store(true)
@@ -67,7 +67,9 @@ func TestOnlyACancellationAfterALongWaitPutsTheUpstreamInDoubt(t *testing.T) {
 	for wait, want := range map[time.Duration]bool{time.Second: false, time.Minute: true} {
 		eachSession(t, func(t *testing.T, s *server, c caller) {
 			var isInDoubt atomic.Bool
-			c.gateway.cfg.Calls = func(_ *raftfsm.Upstream, call upstream.Call) { isInDoubt.Store(call.Outcome == upstream.CallInDoubt) }
+			c.gateway.cfg.Calls = func(_ *raftfsm.Upstream, call credential.Call) {
+				isInDoubt.Store(call.Outcome == credential.CallInDoubt)
+			}
 			s.intercept = func(_ http.ResponseWriter, r *http.Request, m serverMessage) bool {
 				if m.Method == "tools/call" {
 					<-r.Context().Done()
@@ -108,19 +110,19 @@ func TestOnlyErrorsThatConcernEveryCallerAffectUpstreamHealthImmediately(t *test
 		method string
 		status int
 		body   string
-		want   upstream.CallOutcome
+		want   credential.CallOutcome
 	}{
-		"a tool throws":             {"tools/call", 200, internalErrorReply, upstream.CallFailedForCaller},
-		"with status 500":           {"tools/call", 500, internalErrorReply, upstream.CallFailedForCaller},
-		"with status 503":           {"tools/call", 503, internalErrorReply, upstream.CallFailed},
-		"the shared list fails":     {"tools/list", 200, internalErrorReply, upstream.CallFailed},
-		"shared quota, as an error": {"tools/call", 429, internalErrorReply, upstream.CallFailed},
-		"shared quota, as a result": {"tools/call", 429, failedResultReply, upstream.CallFailed},
+		"a tool throws":             {"tools/call", 200, internalErrorReply, credential.CallFailedForCaller},
+		"with status 500":           {"tools/call", 500, internalErrorReply, credential.CallFailedForCaller},
+		"with status 503":           {"tools/call", 503, internalErrorReply, credential.CallFailed},
+		"the shared list fails":     {"tools/list", 200, internalErrorReply, credential.CallFailed},
+		"shared quota, as an error": {"tools/call", 429, internalErrorReply, credential.CallFailed},
+		"shared quota, as a result": {"tools/call", 429, failedResultReply, credential.CallFailed},
 	} {
 		t.Run(name, func(t *testing.T) {
 			eachWay(t, func(t *testing.T, s *server, c caller) {
-				var last atomic.Pointer[upstream.Call]
-				c.gateway.cfg.Calls = func(_ *raftfsm.Upstream, call upstream.Call) { last.Store(&call) }
+				var last atomic.Pointer[credential.Call]
+				c.gateway.cfg.Calls = func(_ *raftfsm.Upstream, call credential.Call) { last.Store(&call) }
 				failMethod(s, test.method, test.status, test.body)
 				if test.method == "tools/call" {
 					c.call("t").read()
@@ -165,7 +167,7 @@ func TestOnlyTheUpstreamsOwnFailuresAreFaults(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			eachWay(t, func(t *testing.T, s *server, c caller) {
 				var hasFault atomic.Bool
-				c.gateway.cfg.Calls = func(_ *raftfsm.Upstream, call upstream.Call) { hasFault.CompareAndSwap(false, call.IsFault) }
+				c.gateway.cfg.Calls = func(_ *raftfsm.Upstream, call credential.Call) { hasFault.CompareAndSwap(false, call.IsFault) }
 				failMethod(s, "tools/call", test.status, test.body)
 				s.down.Store(test.status == 0)
 				if c.call("t").read(); hasFault.Load() != test.isFault {
@@ -181,14 +183,14 @@ func TestFailedStreamOrOptionalMethodIsNoFault(t *testing.T) {
 		"tools/list": true, "tools/call": true, "prompts/list": false, "subscriptions/listen": false,
 		"tasks/get": false, "tasks/result": false, "tasks/cancel": false, "example.com/search": false,
 	} {
-		var got upstream.Call
+		var got credential.Call
 		req := &pipeline.Request{
 			Caller: identity.Caller{Agent: &raftfsm.Agent{Name: "A"}}, Upstream: &raftfsm.Upstream{Name: "crm", Grant: raftfsm.GrantNone},
 			Message: &mcp.Message{Kind: mcp.Request, Method: method},
 		}
-		observer := CallObserver(func(_ *raftfsm.Upstream, call upstream.Call) { got = call })
+		observer := CallObserver(func(_ *raftfsm.Upstream, call credential.Call) { got = call })
 		observer.observe(req, &pipeline.Outcome{IsUse: true}, pipeline.UpstreamFailure(req, io.ErrUnexpectedEOF, ""))
-		if got.Outcome != upstream.CallFailed || got.IsFault != want {
+		if got.Outcome != credential.CallFailed || got.IsFault != want {
 			t.Errorf("a broken %s is %+v, want a failed call with IsFault %t", method, got, want)
 		}
 	}
@@ -197,7 +199,7 @@ func TestFailedStreamOrOptionalMethodIsNoFault(t *testing.T) {
 func TestListThatTimesOutAtTheMergedEndpointIsAFault(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		var hasFault atomic.Bool
-		r.gateway.cfg.Calls = func(_ *raftfsm.Upstream, call upstream.Call) { hasFault.CompareAndSwap(false, call.IsFault) }
+		r.gateway.cfg.Calls = func(_ *raftfsm.Upstream, call credential.Call) { hasFault.CompareAndSwap(false, call.IsFault) }
 		r.upstream("u", &server{modern: true}).intercept = func(_ http.ResponseWriter, r *http.Request, m serverMessage) bool {
 			if m.Method == "tools/list" {
 				<-r.Context().Done()

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
+	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -109,18 +109,18 @@ func (w *world) disconnectAccount(user *modelUser) {
 // server can tell who is calling.
 type storedAccounts struct{ *rig }
 
-func (s storedAccounts) Credential(ctx context.Context, u *raftfsm.Upstream, user string) (upstream.Credential, error) {
+func (s storedAccounts) Credential(ctx context.Context, u *raftfsm.Upstream, user string) (credential.Credential, error) {
 	if !u.PerUser() {
 		return s.rig.Credential(ctx, u, user)
 	}
 	c, ok := s.Read().Credential(raftfsm.CredentialID(u.Name, raftfsm.UserSubject(user)))
 	if !ok || c.State != raftfsm.CredentialActive {
-		return upstream.Credential{}, upstream.ErrConnect
+		return credential.Credential{}, credential.ErrConnect
 	}
 	token := crypto.SecretString(fmt.Sprintf("Bearer %s%d@%s", upstreamKey, c.Generation, c.Account))
-	return upstream.Credential{ID: c.ID, Generation: c.Generation, Header: []upstream.Field{{Name: "Authorization", Value: token}}}, nil
+	return credential.Credential{ID: c.ID, Generation: c.Generation, Header: []credential.Field{{Name: "Authorization", Value: token}}}, nil
 }
 
-func (s storedAccounts) LocalCredential(ctx context.Context, u *raftfsm.Upstream, user string) (upstream.Credential, error) {
+func (s storedAccounts) LocalCredential(ctx context.Context, u *raftfsm.Upstream, user string) (credential.Credential, error) {
 	return s.Credential(ctx, u, user)
 }

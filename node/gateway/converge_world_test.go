@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/node/identity"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -38,7 +38,7 @@ type world struct {
 
 func newWorld(r *rig, s scene) *world {
 	w := &world{rig: r, scene: s, began: time.Now(), editors: make([]*modelEditor, len(s.profiles))}
-	r.config.ConnectURL = func(string, identity.Caller, upstream.Question) string { return "https://gw.example/connect/u" }
+	r.config.ConnectURL = func(string, identity.Caller, credential.Question) string { return "https://gw.example/connect/u" }
 	r.useCredentials(storedAccounts{r})
 	r.allowAssertions()
 	w.server = newModelServer(w)

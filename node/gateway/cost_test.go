@@ -20,8 +20,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/node/identity/access"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
@@ -29,11 +29,11 @@ import (
 // staticCredential provides a fixed credential without allocating, so that it does not distort the gateway's allocation count.
 type staticCredential struct {
 	*rig
-	header []upstream.Field
+	header []credential.Field
 }
 
-func (s staticCredential) Credential(context.Context, *raftfsm.Upstream, string) (upstream.Credential, error) {
-	return upstream.Credential{ID: "u:gateway", Generation: 1, Header: s.header}, nil
+func (s staticCredential) Credential(context.Context, *raftfsm.Upstream, string) (credential.Credential, error) {
+	return credential.Credential{ID: "u:gateway", Generation: 1, Header: s.header}, nil
 }
 
 // answering is a fake upstream that responds without allocating, so that it does not distort the gateway's allocation count.
@@ -104,7 +104,7 @@ func newCall(t testing.TB) func() {
 	node := &rig{state: state}
 	node.monitor = access.NewMonitor(state, node)
 	cfg := testConfig(t, node)
-	cfg.Audit, cfg.Credentials = log, staticCredential{node, []upstream.Field{{Name: "X-Api-Key", Value: crypto.SecretString("secret")}}}
+	cfg.Audit, cfg.Credentials = log, staticCredential{node, []credential.Field{{Name: "X-Api-Key", Value: crypto.SecretString("secret")}}}
 	upstream := &answering{
 		text: []byte(
 			`{"jsonrpc":"2.0","id":17,"result":{"resultType":"complete","content":[{"type":"text","text":"` + strings.Repeat("x", 320) + `"}]}}`,

@@ -8,9 +8,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/credential"
+	"github.com/sallyport-gateway/sallyport/node/credential/cloud"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
-	"github.com/sallyport-gateway/sallyport/node/upstream/cloud"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -34,8 +34,8 @@ type renewingCredentials struct {
 }
 
 func (c renewingCredentials) Rejected(
-	ctx context.Context, u *raftfsm.Upstream, user string, _ upstream.Credential,
-) (upstream.Credential, error) {
+	ctx context.Context, u *raftfsm.Upstream, user string, _ credential.Credential,
+) (credential.Credential, error) {
 	c.meanwhile()
 	c.generation.Add(1)
 	return c.Credential(ctx, u, user)
@@ -44,7 +44,7 @@ func (c renewingCredentials) Rejected(
 // awsCredentials adds an AWS key to the test credential, so that the gateway signs its upstream requests for AWS.
 type awsCredentials struct{ *rig }
 
-func (c awsCredentials) Credential(ctx context.Context, u *raftfsm.Upstream, user string) (upstream.Credential, error) {
+func (c awsCredentials) Credential(ctx context.Context, u *raftfsm.Upstream, user string) (credential.Credential, error) {
 	credential, err := c.rig.Credential(ctx, u, user)
 	credential.AWS = &cloud.AWSKey{ID: "id", Secret: crypto.SecretString("secret"), Session: crypto.SecretString("session")}
 	return credential, err
@@ -124,12 +124,12 @@ type failingCredentials struct {
 	err error
 }
 
-func (c failingCredentials) Credential(context.Context, *raftfsm.Upstream, string) (upstream.Credential, error) {
-	return upstream.Credential{}, c.err
+func (c failingCredentials) Credential(context.Context, *raftfsm.Upstream, string) (credential.Credential, error) {
+	return credential.Credential{}, c.err
 }
 
 func TestCallWithoutACredentialIsAuditedWithTheCodeThatTheCallerGot(t *testing.T) {
-	for code, failure := range map[string]error{"1002": cluster.ErrNoLeader, "1003": upstream.ErrNoCredential} {
+	for code, failure := range map[string]error{"1002": cluster.ErrNoLeader, "1003": credential.ErrNoCredential} {
 		withRig(t, func(t *testing.T, r *rig) {
 			r.upstream("u", &server{modern: true})
 			r.useCredentials(failingCredentials{r, failure})

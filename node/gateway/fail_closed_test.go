@@ -13,9 +13,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
+	"github.com/sallyport-gateway/sallyport/node/credential"
+	"github.com/sallyport-gateway/sallyport/node/credential/assertion"
 	"github.com/sallyport-gateway/sallyport/node/identity"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
-	"github.com/sallyport-gateway/sallyport/node/upstream/assertion"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -136,7 +136,7 @@ func TestUsersCallsAreBlockedIfTheirSignInHasNotBeenRefreshedForADay(t *testing.
 			s := r.upstream("u", &server{modern: true})
 			c := r.agent("A", "u")
 			then := time.Now().Add(-age).UnixMilli()
-			r.config.ConnectURL = func(string, identity.Caller, upstream.Question) string { return "https://gw.example/connect" }
+			r.config.ConnectURL = func(string, identity.Caller, credential.Question) string { return "https://gw.example/connect" }
 			r.reconfigure()
 			r.apply(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: issuer, ClientID: "c"}})
 			r.apply(&raftfsm.StartSignInChecks{Time: then, Provider: "corp"})

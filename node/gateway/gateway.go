@@ -35,6 +35,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/internal/turn"
 	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/credential"
+	"github.com/sallyport-gateway/sallyport/node/credential/assertion"
+	"github.com/sallyport-gateway/sallyport/node/credential/presented"
 	"github.com/sallyport-gateway/sallyport/node/gateway/aggregate"
 	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
 	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
@@ -53,9 +56,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/policy/callmark"
 	"github.com/sallyport-gateway/sallyport/node/policy/dailycap"
 	"github.com/sallyport-gateway/sallyport/node/telemetry"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
-	"github.com/sallyport-gateway/sallyport/node/upstream/assertion"
-	"github.com/sallyport-gateway/sallyport/node/upstream/presented"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -101,7 +101,7 @@ type Config struct {
 	Assertions    *assertion.Cache
 	Presented     *presented.Cache
 	// ConnectURL returns the page on which a caller's user connects an upstream, or "" if the cluster has no public URL.
-	ConnectURL func(upstream string, caller identity.Caller, ask upstream.Question) string
+	ConnectURL func(upstream string, caller identity.Caller, ask credential.Question) string
 	Transport  backend.Transport
 	Keyring    pipeline.Keyring
 	Tools      filter.ToolReporter

@@ -28,6 +28,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/turntest"
 	"github.com/sallyport-gateway/sallyport/internal/turn"
 	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/credential"
+	"github.com/sallyport-gateway/sallyport/node/credential/assertion"
 	"github.com/sallyport-gateway/sallyport/node/gateway/check"
 	"github.com/sallyport-gateway/sallyport/node/gateway/ledger"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
@@ -38,8 +40,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/policy/dailycap"
 	"github.com/sallyport-gateway/sallyport/node/policy/redaction"
 	"github.com/sallyport-gateway/sallyport/node/telemetry"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
-	"github.com/sallyport-gateway/sallyport/node/upstream/assertion"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
@@ -207,28 +207,28 @@ func (s ledgerStore) Apply(_ context.Context, c raftfsm.Command) (raftfsm.Result
 
 const upstreamKey = "key0f9a8b7c6d5e4"
 
-func (r *rig) Credential(_ context.Context, u *raftfsm.Upstream, _ string) (upstream.Credential, error) {
+func (r *rig) Credential(_ context.Context, u *raftfsm.Upstream, _ string) (credential.Credential, error) {
 	r.credentialGate.pass()
 	if r.credentialFails.Load() {
-		return upstream.Credential{}, upstream.ErrNoCredential
+		return credential.Credential{}, credential.ErrNoCredential
 	}
-	return upstream.Credential{
+	return credential.Credential{
 		ID: raftfsm.CredentialID(u.Name, raftfsm.SubjectGateway), Generation: r.generation.Load(),
-		Header: []upstream.Field{{Name: "Authorization", Value: crypto.SecretString("Token token=" + upstreamKey)}},
+		Header: []credential.Field{{Name: "Authorization", Value: crypto.SecretString("Token token=" + upstreamKey)}},
 	}, nil
 }
 
 func (*rig) IsConnected(*raftfsm.Upstream, string) bool { return true }
 
-func (r *rig) LocalCredential(ctx context.Context, u *raftfsm.Upstream, user string) (upstream.Credential, error) {
+func (r *rig) LocalCredential(ctx context.Context, u *raftfsm.Upstream, user string) (credential.Credential, error) {
 	return r.Credential(ctx, u, user)
 }
 
-func (*rig) Rejected(context.Context, *raftfsm.Upstream, string, upstream.Credential) (upstream.Credential, error) {
-	return upstream.Credential{}, upstream.ErrNoCredential
+func (*rig) Rejected(context.Context, *raftfsm.Upstream, string, credential.Credential) (credential.Credential, error) {
+	return credential.Credential{}, credential.ErrNoCredential
 }
 
-func (*rig) RecordRejection(context.Context, *raftfsm.Upstream, string, upstream.Credential) {}
+func (*rig) RecordRejection(context.Context, *raftfsm.Upstream, string, credential.Credential) {}
 
 func (r *rig) Append(_ context.Context, record audit.Record) error {
 	if r.auditFails.Load() {

@@ -10,12 +10,12 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/node/credential"
+	"github.com/sallyport-gateway/sallyport/node/credential/presented"
 	"github.com/sallyport-gateway/sallyport/node/gateway/aggregate"
 	"github.com/sallyport-gateway/sallyport/node/gateway/downstream"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/identity"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
-	"github.com/sallyport-gateway/sallyport/node/upstream/presented"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -50,7 +50,7 @@ type account struct {
 // describeAccount reads only local state, so that apps can ask for every page that they show.
 func (g *Gateway) describeAccount(caller identity.Caller, u *raftfsm.Upstream) account {
 	a := account{Upstream: u.Name}
-	var ask upstream.Question
+	var ask credential.Question
 	switch {
 	case caller.Paused:
 		ask.Prompt = "login"

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/upstream/assertion"
+	"github.com/sallyport-gateway/sallyport/node/credential/assertion"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

@@ -3,11 +3,11 @@ package server
 import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/rpc"
+	"github.com/sallyport-gateway/sallyport/node/credential/assertion"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/identity/access"
 	"github.com/sallyport-gateway/sallyport/node/policy"
-	"github.com/sallyport-gateway/sallyport/node/upstream/assertion"
 )
 
 func newAssertionIssuer(c *cluster.Node, keys *assertion.Keys, auth *identity.Authenticator, policies *policy.Engine) *assertion.Issuer {

@@ -16,6 +16,10 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/admin/revoker"
 	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/credential"
+	"github.com/sallyport-gateway/sallyport/node/credential/discovery"
+	"github.com/sallyport-gateway/sallyport/node/credential/presented"
+	"github.com/sallyport-gateway/sallyport/node/credential/provider"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/identity/access"
 	"github.com/sallyport-gateway/sallyport/node/identity/authserver"
@@ -23,10 +27,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/identity/login"
 	"github.com/sallyport-gateway/sallyport/node/identity/tokenuse"
 	"github.com/sallyport-gateway/sallyport/node/policy"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
-	"github.com/sallyport-gateway/sallyport/node/upstream/discovery"
-	"github.com/sallyport-gateway/sallyport/node/upstream/presented"
-	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -121,7 +121,7 @@ func verifyOwnToken(authServer *authserver.Server, raw string) (*identity.Issued
 }
 
 func newSignIn(
-	node string, c *cluster.Node, creds *upstream.Manager, onError func(*raftfsm.IdentityProvider, error),
+	node string, c *cluster.Node, creds *credential.Manager, onError func(*raftfsm.IdentityProvider, error),
 	onRefusal func(ctx context.Context, user, reason string), providers *issuers.Health, log *slog.Logger,
 ) *login.Login {
 	return login.New(login.Config{
@@ -133,10 +133,10 @@ func newSignIn(
 }
 
 // sealSignIn seals the tokens of a sign-in, for on-behalf-of grants and the hourly check of the user.
-func sealSignIn(creds *upstream.Manager, g login.Granted) (*login.SealedTokens, error) {
-	c, err := creds.Identity(upstream.SignIn{
+func sealSignIn(creds *credential.Manager, g login.Granted) (*login.SealedTokens, error) {
+	c, err := creds.Identity(credential.SignIn{
 		User: g.User, Provider: g.Provider, TokenURL: g.TokenURL, RevocationURL: g.RevocationURL,
-		Tokens:  upstream.IdentityTokens{Access: g.Access, ID: g.ID},
+		Tokens:  credential.IdentityTokens{Access: g.Access, ID: g.ID},
 		Refresh: g.Refresh, Expires: g.Expires, RefreshExpires: g.RefreshExpires, Scope: g.Scope, AddedOffline: g.AddedOffline,
 	})
 	if c == nil || err != nil {

@@ -5,7 +5,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/storage"
 	"github.com/sallyport-gateway/sallyport/node/admin/convert"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
+	"github.com/sallyport-gateway/sallyport/node/credential"
 )
 
 // Resident returns the id of the node that owns a data directory, or "" if it is unknown, and whether that node is running.
@@ -29,5 +29,5 @@ func CountRecoverySurvival(node *Stopped) ([]wire.AccountSurvival, error) {
 	if err != nil {
 		return nil, err
 	}
-	return convert.Survival(upstream.CountSurvival(view)), nil
+	return convert.Survival(credential.CountSurvival(view)), nil
 }

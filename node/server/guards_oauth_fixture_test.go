@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
-	"github.com/sallyport-gateway/sallyport/node/upstream/tokenclient"
+	"github.com/sallyport-gateway/sallyport/node/credential/tokenclient"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

@@ -8,7 +8,7 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/upstream/credentialparts"
+	"github.com/sallyport-gateway/sallyport/node/credential/credentialparts"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

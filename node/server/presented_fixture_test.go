@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
-	"github.com/sallyport-gateway/sallyport/node/upstream/tokenclient"
+	"github.com/sallyport-gateway/sallyport/node/credential/tokenclient"
 )
 
 const (

@@ -13,9 +13,9 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/credential/presented"
+	"github.com/sallyport-gateway/sallyport/node/credential/tokenclient"
 	"github.com/sallyport-gateway/sallyport/node/identity"
-	"github.com/sallyport-gateway/sallyport/node/upstream/presented"
-	"github.com/sallyport-gateway/sallyport/node/upstream/tokenclient"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

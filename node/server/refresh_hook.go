@@ -4,7 +4,7 @@ package server
 
 import (
 	"github.com/sallyport-gateway/sallyport/cluster"
-	"github.com/sallyport-gateway/sallyport/node/upstream/refresh"
+	"github.com/sallyport-gateway/sallyport/node/credential/refresh"
 )
 
 // refreshHook does nothing. Builds with the tag "faults" use it to pause a token refresh at each step.

@@ -9,7 +9,7 @@ import (
 	"os"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
-	"github.com/sallyport-gateway/sallyport/node/upstream/refresh"
+	"github.com/sallyport-gateway/sallyport/node/credential/refresh"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/upstream/assertion"
+	"github.com/sallyport-gateway/sallyport/node/credential/assertion"
 )
 
 // echoRequest answers with the request's address and headers, in the body and in a header of the result.

@@ -7,11 +7,11 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/node/forward"
 	"github.com/sallyport-gateway/sallyport/node/gateway"
 	"github.com/sallyport-gateway/sallyport/node/gateway/downstream"
 	"github.com/sallyport-gateway/sallyport/node/server/addresses"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/node/web/userpages"
 )
 
@@ -34,8 +34,8 @@ func (n *Node) routePublic() {
 		mux.Handle("GET "+downstream.PathMetadata+path, n.gateway.Metadata())
 		mux.Handle("OPTIONS "+downstream.PathMetadata+path, n.gateway.Metadata())
 	}
-	mux.HandleFunc("GET "+upstream.PathClientMetadata+"/{issuer}", clientMetadata(n.creds))
-	mux.HandleFunc("GET "+upstream.PathClientMetadata+".json", clientMetadata(n.creds))
+	mux.HandleFunc("GET "+credential.PathClientMetadata+"/{issuer}", clientMetadata(n.creds))
+	mux.HandleFunc("GET "+credential.PathClientMetadata+".json", clientMetadata(n.creds))
 	n.assertionKeys.Route(mux)
 	routeHealth(mux, n.cluster)
 	if n.admin != nil { // otherwise the admin API registers this route on the same mux
@@ -45,7 +45,7 @@ func (n *Node) routePublic() {
 }
 
 // clientMetadata serves the gateway's Client ID Metadata Document to upstreams' authorization servers.
-func clientMetadata(creds *upstream.Manager) http.HandlerFunc {
+func clientMetadata(creds *credential.Manager) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		document, err := creds.ClientMetadata(r.PathValue("issuer"))
 		if err != nil {

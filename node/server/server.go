@@ -28,6 +28,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/audit/clusterlog"
 	"github.com/sallyport-gateway/sallyport/node/audit/export"
 	"github.com/sallyport-gateway/sallyport/node/config"
+	"github.com/sallyport-gateway/sallyport/node/credential"
+	"github.com/sallyport-gateway/sallyport/node/credential/assertion"
+	"github.com/sallyport-gateway/sallyport/node/credential/outbox"
 	"github.com/sallyport-gateway/sallyport/node/forward"
 	"github.com/sallyport-gateway/sallyport/node/gateway"
 	"github.com/sallyport-gateway/sallyport/node/gateway/sharedlimit"
@@ -39,9 +42,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/server/clusterapi"
 	"github.com/sallyport-gateway/sallyport/node/server/webcert"
 	"github.com/sallyport-gateway/sallyport/node/telemetry"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
-	"github.com/sallyport-gateway/sallyport/node/upstream/assertion"
-	"github.com/sallyport-gateway/sallyport/node/upstream/outbox"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
@@ -102,10 +102,10 @@ type Node struct {
 	denials        *audit.Denials
 	exports        *export.Exports
 	revoker        *revoker.Revoker
-	pool           *upstream.Pool
-	creds          *upstream.Manager
+	pool           *credential.Pool
+	creds          *credential.Manager
 	assertionKeys  *assertion.Keys
-	upstreamHealth *upstream.Health
+	upstreamHealth *credential.Health
 	providerHealth *issuers.Health
 	providerKeys   *issuers.Issuers
 	certs          atomic.Pointer[webcert.Source] // atomic because TLS handshakes read it

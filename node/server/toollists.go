@@ -6,12 +6,12 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/admin"
+	"github.com/sallyport-gateway/sallyport/node/credential"
+	"github.com/sallyport-gateway/sallyport/node/credential/assertion"
+	"github.com/sallyport-gateway/sallyport/node/credential/regional"
 	"github.com/sallyport-gateway/sallyport/node/gateway"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/gateway/toolreport"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
-	"github.com/sallyport-gateway/sallyport/node/upstream/assertion"
-	"github.com/sallyport-gateway/sallyport/node/upstream/regional"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -59,7 +59,7 @@ func (l *toolLister) list(ctx context.Context, name, tokenID string) ([]admin.Li
 		return r, err
 	})
 	if err != nil && result.Output.LacksAccount {
-		return nil, upstream.ErrConnect
+		return nil, credential.ErrConnect
 	}
 	if err != nil && result.Output.Refusal != "" {
 		err = &admin.RefusedListError{Err: err, Refusal: result.Output.Refusal}

@@ -15,7 +15,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
-	"github.com/sallyport-gateway/sallyport/node/upstream/refresh"
+	"github.com/sallyport-gateway/sallyport/node/credential/refresh"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

@@ -20,6 +20,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/audit/export"
 	"github.com/sallyport-gateway/sallyport/node/audit/usage"
 	"github.com/sallyport-gateway/sallyport/node/config"
+	"github.com/sallyport-gateway/sallyport/node/credential"
+	"github.com/sallyport-gateway/sallyport/node/credential/assertion"
+	"github.com/sallyport-gateway/sallyport/node/credential/regional"
 	"github.com/sallyport-gateway/sallyport/node/forward"
 	"github.com/sallyport-gateway/sallyport/node/gateway"
 	"github.com/sallyport-gateway/sallyport/node/gateway/check"
@@ -45,9 +48,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/telemetry/activity"
 	"github.com/sallyport-gateway/sallyport/node/telemetry/chat/events"
 	"github.com/sallyport-gateway/sallyport/node/telemetry/nodemetrics"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
-	"github.com/sallyport-gateway/sallyport/node/upstream/assertion"
-	"github.com/sallyport-gateway/sallyport/node/upstream/regional"
 	"github.com/sallyport-gateway/sallyport/node/web/userpages"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 	"github.com/sallyport-gateway/sallyport/transport"
@@ -102,16 +102,16 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 	var signIn *login.Login
 	catchUp := func(ctx context.Context) error { return n.clusterAPI.CatchUp(ctx) }
 	n.assertionKeys = assertion.NewKeys(c, keys.Named(raftfsm.KeyringControl), catchUp)
-	n.pool = upstream.NewPool()
+	n.pool = credential.NewPool()
 	n.pool.Dialer = n.dialer
-	n.creds = upstream.New(upstream.Config{
-		Store: c, Keys: keys, Leader: upstream.LeaderOf(c), Pool: n.pool, Node: id, Process: rand.Text(), Outbox: n.outbox,
+	n.creds = credential.New(credential.Config{
+		Store: c, Keys: keys, Leader: credential.LeaderOf(c), Pool: n.pool, Node: id, Process: rand.Text(), Outbox: n.outbox,
 		MayUse: permitSecretUse(c, n.audit), AtStep: refreshHook(id, c), Version: n.version, Logger: log, Assert: n.assertionKeys.AssertUpstream,
 		OnSignInRefresh: func(p *raftfsm.IdentityProvider, err error) { signIn.ReportClient(p, err) },
 		RecordSharing:   useraccess.ConnectionRecorder(n.audit), Regions: regions,
 		MustYield: func() bool { return n.turns.IsSaturated() || c.IsSendingBacklog() },
 	})
-	n.upstreamHealth = upstream.NewHealth(n.creds)
+	n.upstreamHealth = credential.NewHealth(n.creds)
 	n.providerHealth = issuers.NewHealth(c.Read, permitSecretUse(c, n.audit))
 	n.health.Watch(n.upstreamHealth.Conditions)
 	n.health.Watch(n.providerHealth.Conditions)
@@ -191,7 +191,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 	peers.ReceiveElicitations(n.gateway.TakeElicitation)
 	peers.ReceiveDeclines(n.gateway.NoteDecline)
 	peers.ReceiveDepartures(n.gateway.StopListening)
-	nodemetrics.WatchHealth(n.metrics, n.health, c.Read, upstream.SharedFailure)
+	nodemetrics.WatchHealth(n.metrics, n.health, c.Read, credential.SharedFailure)
 	nodemetrics.WatchTools(n.metrics, c.Read, func(t *raftfsm.Tool) bool { return len(policies.HoldsOf(t, time.Now())) > 0 })
 	risks := nodemetrics.NewRisks(n.metrics)
 	nodemetrics.WatchCertificates(n.metrics, certs.Leaf, c.Identity().Expires)
@@ -260,7 +260,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 		cluster.LeaderTask{Name: "delete unused OAuth clients", Run: n.creds.RunClientCleanup},
 		cluster.LeaderTask{Name: "purge", Run: func(ctx context.Context) { purgeExpired(ctx, c) }},
 		cluster.LeaderTask{Name: "keep signing keys", Run: authServer.Run}, cluster.LeaderTask{Name: "seal queries", Run: n.creds.SealQueries},
-		cluster.LeaderTask{Name: "update groups", Run: login.NewRefreshFollower(signIn, upstream.SignIns{Manager: n.creds}).Run},
+		cluster.LeaderTask{Name: "update groups", Run: login.NewRefreshFollower(signIn, credential.SignIns{Manager: n.creds}).Run},
 		cluster.LeaderTask{Name: "keep assertion keys", Run: n.assertionKeys.Run},
 		cluster.LeaderTask{Name: "void approvals", Run: approvals.KeepVoid},
 		cluster.LeaderTask{Name: "announce approvals", Run: func(ctx context.Context) {
@@ -274,7 +274,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 			events.Announce(ctx, events.Config{
 				Store: c, Control: keys.Named(raftfsm.KeyringControl), Survey: admin.Surveyor(adminConfig), Network: network,
 				Health: n.health, ConsolePath: publicConsolePath(n.cfg),
-				AccountExpiry: upstream.SharedAccountExpiry, ConnectPage: upstream.ConnectPage, FormerNames: adminConfig.Policies.FormerNames,
+				AccountExpiry: credential.SharedAccountExpiry, ConnectPage: credential.ConnectPage, FormerNames: adminConfig.Policies.FormerNames,
 			})
 		}},
 		cluster.LeaderTask{Name: "order certificates", Run: certs.Issuer.Run},
@@ -299,7 +299,7 @@ func permitSecretUse(c *cluster.Node, auditLog *audit.Log) func(ctx context.Cont
 }
 
 // listForHealthCheck lists tools as an administrator would. The audit record names the token "health-check".
-func listForHealthCheck(g *gateway.Gateway) upstream.ListTools {
+func listForHealthCheck(g *gateway.Gateway) credential.ListTools {
 	return func(ctx context.Context, name string) {
 		_, _ = g.ListTools(ctx, name, "health-check") // the gateway records the outcome
 	}

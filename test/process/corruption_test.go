@@ -16,7 +16,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/api/manifest"
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/upstream/outbox"
+	"github.com/sallyport-gateway/sallyport/node/credential/outbox"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

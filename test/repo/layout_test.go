@@ -42,7 +42,7 @@ var leaves = []string{
 // parts lists a node's main components, which by default must not import each other. Higher packages, such as node/gateway, node/admin and
 // node/server, combine them.
 var parts = []string{
-	"node/identity", "node/policy", "node/audit", "node/upstream", "node/identity/authserver", "node/web/userpages", "node/telemetry",
+	"node/identity", "node/policy", "node/audit", "node/credential", "node/identity/authserver", "node/web/userpages", "node/telemetry",
 }
 
 // belowParts lists the folders that each of a node's main components, such as node/policy or node/audit, may import.
@@ -112,7 +112,7 @@ var allowed = map[string][]string{
 	"node/server/acme":          belowParts,
 	"node/telemetry/chat":       belowParts,
 	"node/keys/clientassertion": base,
-	"node/upstream/regional":    belowParts,
+	"node/credential/regional":  belowParts,
 	"node/web/frame":            nil,
 	"node/web/once":             {"raftfsm"},
 
@@ -121,33 +121,34 @@ var allowed = map[string][]string{
 	"node/identity":            with(belowParts, "node/keys/clientassertion"),
 	"node/policy":              belowParts,
 	"node/telemetry":           belowParts,
-	"node/upstream":            with(belowParts, "node/identity/access", "node/keys/clientassertion", "node/upstream/regional"),
+	"node/credential":          with(belowParts, "node/identity/access", "node/keys/clientassertion", "node/credential/regional"),
 
-	"node/policy/approval":    with(belowParts, "node/identity", "node/audit", "node/policy", "node/telemetry/chat"),
-	"node/upstream/assertion": with(belowParts, "node/identity", "node/policy/toolset", "node/keys/signing"),
-	"node/upstream/presented": with(belowParts, "node/identity", "node/upstream/assertion", "node/upstream", "node/policy/toolset"),
-	"node/policy/callmark":    with(belowParts, "node/identity/access", "node/identity", "node/policy"),
-	"node/policy/dailycap":    with(belowParts, "node/identity"),
+	"node/policy/approval":      with(belowParts, "node/identity", "node/audit", "node/policy", "node/telemetry/chat"),
+	"node/credential/assertion": with(belowParts, "node/identity", "node/policy/toolset", "node/keys/signing"),
+	"node/credential/presented": with(belowParts, "node/identity", "node/credential/assertion", "node/credential", "node/policy/toolset"),
+	"node/policy/callmark":      with(belowParts, "node/identity/access", "node/identity", "node/policy"),
+	"node/policy/dailycap":      with(belowParts, "node/identity"),
 	// The web pages for users may import these other components, because they are the user interface to them.
 	"node/web/userpages": with(belowParts,
-		"node/upstream", "node/identity/authserver", "node/audit", "node/policy/toolset", "node/identity", "node/policy/approval",
+		"node/credential", "node/identity/authserver", "node/audit", "node/policy/toolset", "node/identity", "node/policy/approval",
 		"node/web/frame",
 		"node/web/once"),
 
 	"node/gateway": with(partsAndBelow,
-		"node/identity/access", "node/policy/approval", "node/upstream/assertion", "node/policy/callmark", "node/policy/dailycap",
-		"node/upstream/presented"),
+		"node/identity/access", "node/policy/approval", "node/credential/assertion", "node/policy/callmark", "node/policy/dailycap",
+		"node/credential/presented"),
 	"node/admin": with(partsAndBelow,
 		"node/identity/access", "node/policy/approval", "node/telemetry/chat", "node/policy/dailycap", "node/keys/signing",
-		"node/keys/vault", "node/upstream/regional"),
+		"node/keys/vault", "node/credential/regional"),
 	"node/forward": with(belowParts, "node/admin", "node/identity/authserver", "node/web/userpages", "node/identity/scim"),
 	// The admin console may not import cluster or raftfsm, because it must read and change the state only through the admin API.
 	"node/web/adminconsole": with(leaves, "node/admin", "node/web/frame", "node/web/once", "crypto"),
 	"node/server": with(partsAndBelow,
-		"node/identity/access", "node/server/acme", "node/admin", "node/policy/approval", "node/upstream/assertion", "node/policy/callmark",
+		"node/identity/access", "node/server/acme", "node/admin", "node/policy/approval", "node/credential/assertion", "node/policy/callmark",
 		"node/telemetry/chat", "node/policy/dailycap",
 		"node/forward", "node/gateway",
-		"node/keys/nodekey", "node/keys/vault", "node/upstream/presented", "node/upstream/regional", "node/web/adminconsole", "node/web/once"),
+		"node/keys/nodekey", "node/keys/vault", "node/credential/presented", "node/credential/regional", "node/web/adminconsole",
+		"node/web/once"),
 
 	"cmd/sallyport/host": with(leaves, "crypto", "transport", "internal/durable"),
 	"cmd/sallyport/demo": with(belowCommands, "internal/freeport"),
@@ -156,7 +157,7 @@ var allowed = map[string][]string{
 
 	// The remaining folders are for tests and benchmarks. No rule lets product code import them.
 	"bench": {
-		"transport", "crypto", "internal/mcp", "node/server", "node/admin", "node/upstream", "node/audit", "node/policy", "cluster", "raftfsm",
+		"transport", "crypto", "internal/mcp", "node/server", "node/admin", "node/credential", "node/audit", "node/policy", "cluster", "raftfsm",
 		"internal",
 	},
 	"internal/testing/acmetest":    nil,

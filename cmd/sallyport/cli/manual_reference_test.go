@@ -22,7 +22,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/audit"
-	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
+	"github.com/sallyport-gateway/sallyport/node/credential/provider"
 )
 
 // generatedMark is the line that separates the introduction of a reference page from the part that is generated from the code.

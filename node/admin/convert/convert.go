@@ -5,9 +5,9 @@ package convert
 import (
 	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/cluster/backup"
+	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/policy/approval"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
 )
 
 // BackupMeta converts the content of an archive's meta.json.
@@ -33,8 +33,8 @@ func Approval(s approval.Summary) wire.CallApproval {
 }
 
 // Survival converts the counts of what becomes of users' accounts.
-func Survival(counts []upstream.AccountSurvival) []wire.AccountSurvival {
-	return each(counts, func(n upstream.AccountSurvival) wire.AccountSurvival { return wire.AccountSurvival(n) })
+func Survival(counts []credential.AccountSurvival) []wire.AccountSurvival {
+	return each(counts, func(n credential.AccountSurvival) wire.AccountSurvival { return wire.AccountSurvival(n) })
 }
 
 // Unconfirmed converts the counts of restored users who may have left.

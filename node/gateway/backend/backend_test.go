@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/credential/availability"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
-	"github.com/sallyport-gateway/sallyport/node/upstream/availability"
 )
 
 var _ availability.StatusError = StatusError(0)

@@ -1,15 +1,15 @@
 package permit
 
 import (
+	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // This file applies raftfsm.View.AccountAfter to what a permit's request begins or continues.
 
 // markOf returns the mark of a credential that was looked for at a log index. The account is newer if the request has waited for it.
-func markOf(u *raftfsm.Upstream, credential upstream.Credential, index uint64) raftfsm.AccountMark {
+func markOf(u *raftfsm.Upstream, credential credential.Credential, index uint64) raftfsm.AccountMark {
 	mark := raftfsm.AccountMark{Index: max(index, credential.AccountIndex)}
 	if source := u.Source(); source != raftfsm.SourceNone && source != raftfsm.SourceAssertion {
 		mark.Generation = credential.Generation

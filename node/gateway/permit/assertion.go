@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/node/credential"
+	"github.com/sallyport-gateway/sallyport/node/credential/assertion"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/identity"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
-	"github.com/sallyport-gateway/sallyport/node/upstream/assertion"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -56,14 +56,14 @@ func forwardedCall(req *pipeline.Request) identity.ForwardedCall {
 }
 
 // sentCredential returns the attempt's credential together with its assertion.
-func (t *Attempt) sentCredential() upstream.Credential {
+func (t *Attempt) sentCredential() credential.Credential {
 	c := t.credential
 	if t.assertion == nil {
 		return c
 	}
-	field := upstream.Field{Name: assertion.Header, Value: t.assertion.JWT}
+	field := credential.Field{Name: assertion.Header, Value: t.assertion.JWT}
 	if t.permit.req.Upstream.Grant == raftfsm.GrantAssertion {
-		field = upstream.Field{Name: "Authorization", Value: field.Value.WithPrefix("Bearer ")}
+		field = credential.Field{Name: "Authorization", Value: field.Value.WithPrefix("Bearer ")}
 	}
 	c.Header = append(c.Header[:len(c.Header):len(c.Header)], field)
 	return c

@@ -7,10 +7,10 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
+	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/identity/access"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
@@ -29,10 +29,10 @@ func TestScopeChallengeThatEchoesTheCredentialIsIgnored(t *testing.T) {
 	p := &Permit{
 		authority: New(Config{
 			State:      statetest.New(t, "https://gw.example"),
-			ConnectURL: func(string, identity.Caller, upstream.Question) string { return "https://gw.example/connect" },
+			ConnectURL: func(string, identity.Caller, credential.Question) string { return "https://gw.example/connect" },
 		}),
 		req:        &pipeline.Request{Upstream: &raftfsm.Upstream{Name: "u", Grant: raftfsm.GrantAuthorizationCode}},
-		credential: upstream.Credential{Header: []upstream.Field{{Name: "Authorization", Value: crypto.SecretString("Bearer " + secret)}}},
+		credential: credential.Credential{Header: []credential.Field{{Name: "Authorization", Value: crypto.SecretString("Bearer " + secret)}}},
 	}
 	attempt, challenge := p.Attempt(), `Bearer error="insufficient_scope", scope="read `+secret+`"`
 	resp := &http.Response{StatusCode: http.StatusForbidden, Header: http.Header{"Www-Authenticate": {challenge}}}

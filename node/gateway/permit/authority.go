@@ -16,6 +16,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
+	"github.com/sallyport-gateway/sallyport/node/credential"
+	"github.com/sallyport-gateway/sallyport/node/credential/assertion"
+	"github.com/sallyport-gateway/sallyport/node/credential/presented"
 	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
 	"github.com/sallyport-gateway/sallyport/node/gateway/check"
 	"github.com/sallyport-gateway/sallyport/node/gateway/limit"
@@ -27,23 +30,20 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/policy/callmark"
 	"github.com/sallyport-gateway/sallyport/node/policy/dailycap"
 	"github.com/sallyport-gateway/sallyport/node/policy/redaction"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
-	"github.com/sallyport-gateway/sallyport/node/upstream/assertion"
-	"github.com/sallyport-gateway/sallyport/node/upstream/presented"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // Credentials finds the credential for an upstream.
 type Credentials interface {
-	Credential(ctx context.Context, u *raftfsm.Upstream, user string) (upstream.Credential, error)
+	Credential(ctx context.Context, u *raftfsm.Upstream, user string) (credential.Credential, error)
 	// LocalCredential is like Credential, but does not ask the leader whether an account has just been connected through another node.
-	LocalCredential(ctx context.Context, u *raftfsm.Upstream, user string) (upstream.Credential, error)
+	LocalCredential(ctx context.Context, u *raftfsm.Upstream, user string) (credential.Credential, error)
 	// IsConnected reports from local state whether a user has nothing to do before an upstream with personal credentials can be used.
 	IsConnected(u *raftfsm.Upstream, user string) bool
 	// Rejected returns a replacement for a credential that the upstream has refused.
-	Rejected(ctx context.Context, u *raftfsm.Upstream, user string, refused upstream.Credential) (upstream.Credential, error)
+	Rejected(ctx context.Context, u *raftfsm.Upstream, user string, refused credential.Credential) (credential.Credential, error)
 	// RecordRejection makes it known to all nodes that the upstream has rejected a user's own credential.
-	RecordRejection(ctx context.Context, u *raftfsm.Upstream, user string, refused upstream.Credential)
+	RecordRejection(ctx context.Context, u *raftfsm.Upstream, user string, refused credential.Credential)
 }
 
 // Redactor finds the redaction rules for a caller. It returns nil if none apply.
@@ -74,7 +74,7 @@ type Config struct {
 	// IsToolPending reports whether a definition that this node has seen has yet to reach the replicated state.
 	IsToolPending func(upstream, tool string) bool
 	// ConnectURL returns the page on which a caller's user connects an upstream, or "" if the cluster has no public URL.
-	ConnectURL func(upstream string, caller identity.Caller, ask upstream.Question) string
+	ConnectURL func(upstream string, caller identity.Caller, ask credential.Question) string
 	Logger     *slog.Logger
 }
 
@@ -193,7 +193,7 @@ func CredentialsFor(req *pipeline.Request, u *raftfsm.Upstream) access.Credentia
 	if u.Query != "" {
 		use.URL = raftfsm.CredentialID(u.Name, raftfsm.SubjectURL)
 	}
-	use.Headers, use.TLS = upstream.OriginCredentialIDs(u)
+	use.Headers, use.TLS = credential.OriginCredentialIDs(u)
 	return use
 }
 

@@ -10,12 +10,12 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/credential/assertion"
 	"github.com/sallyport-gateway/sallyport/node/gateway/check"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/node/policy/approval"
 	"github.com/sallyport-gateway/sallyport/node/policy/redaction"
-	"github.com/sallyport-gateway/sallyport/node/upstream/assertion"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

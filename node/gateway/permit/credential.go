@@ -13,13 +13,13 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/oauthmeta"
+	"github.com/sallyport-gateway/sallyport/node/credential"
+	"github.com/sallyport-gateway/sallyport/node/credential/cloud"
+	"github.com/sallyport-gateway/sallyport/node/credential/discovery"
+	"github.com/sallyport-gateway/sallyport/node/credential/presented"
+	"github.com/sallyport-gateway/sallyport/node/credential/provider"
+	"github.com/sallyport-gateway/sallyport/node/credential/tokenclient"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
-	"github.com/sallyport-gateway/sallyport/node/upstream/cloud"
-	"github.com/sallyport-gateway/sallyport/node/upstream/discovery"
-	"github.com/sallyport-gateway/sallyport/node/upstream/presented"
-	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
-	"github.com/sallyport-gateway/sallyport/node/upstream/tokenclient"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -47,12 +47,12 @@ func (d *Authorized) AwaitAccount(ctx context.Context) error {
 	return nil
 }
 
-func (d *Authorized) findCredential(ctx context.Context) (upstream.Credential, error) {
+func (d *Authorized) findCredential(ctx context.Context) (credential.Credential, error) {
 	a := d.authority
 	req := d.req
 	if req.Caller.Paused {
 		d.recordLink(errPaused, "")
-		return upstream.Credential{}, a.connectRequired(req, errPaused, upstream.Question{Prompt: "login"})
+		return credential.Credential{}, a.connectRequired(req, errPaused, credential.Question{Prompt: "login"})
 	}
 	if presented.Applies(req.Upstream, req.Caller) {
 		return d.findPresentedCredential(ctx)
@@ -61,20 +61,20 @@ func (d *Authorized) findCredential(ctx context.Context) (upstream.Credential, e
 	if req.IsAboutUpstream() { // a list is served from local state, and a client that listens is notified when the account arrives
 		find = Credentials.LocalCredential
 	}
-	credential, err := find(a.cfg.Credentials, ctx, req.Upstream, req.Caller.UserID())
+	held, err := find(a.cfg.Credentials, ctx, req.Upstream, req.Caller.UserID())
 	if err == nil && (req.ConnectAction == "accept" || req.IsConnectTool()) { // the user is on the way to replace the credential
 		err = a.checkNotRejected(req)
 	}
-	if errors.Is(err, upstream.ErrConnect) && req.ConnectAction == "accept" {
-		credential, err = d.awaitConnection(ctx)
+	if errors.Is(err, credential.ErrConnect) && req.ConnectAction == "accept" {
+		held, err = d.awaitConnection(ctx)
 	}
 	switch refusal := tokenRefusalOf(err); {
-	case errors.Is(err, upstream.ErrConnect):
+	case errors.Is(err, credential.ErrConnect):
 		cause := a.explainLink(req, err)
 		if isUsersRequest(req) {
 			d.recordLink(cause, refusal)
 		}
-		err = a.connectRequired(req, cause, upstream.QuestionOf(err))
+		err = a.connectRequired(req, cause, credential.QuestionOf(err))
 	case err != nil && ctx.Err() == nil:
 		a.cfg.Logger.Warn("a call has no credential", "upstream", req.Upstream.Name, "error", withoutRefusal(err))
 		reason := errNoToken(req, withoutRefusal(err))
@@ -87,27 +87,27 @@ func (d *Authorized) findCredential(ctx context.Context) (upstream.Credential, e
 	case err == nil && !a.isCurrent(req.Upstream):
 		err = errReconfigured(req.Upstream)
 	}
-	return credential, err
+	return held, err
 }
 
-func (d *Authorized) awaitCredential(ctx context.Context) (upstream.Credential, error) {
+func (d *Authorized) awaitCredential(ctx context.Context) (credential.Credential, error) {
 	cfg := &d.authority.cfg
 	req := d.req
 	for {
 		changed := cfg.State.Read().WatchCredential(req.AccountCredentialID(req.Upstream))
 		current, err := cfg.Policies.Refresh(req)
-		var credential upstream.Credential
+		var held credential.Credential
 		switch {
 		case err != nil:
 		case current.Caller.Paused:
-			err = upstream.ErrConnect
+			err = credential.ErrConnect
 			changed = cfg.State.Read().WatchCredential(signInCredentialID(req.Caller.User))
 		default:
-			credential, err = d.authority.localCredential(ctx, req, req.Upstream)
+			held, err = d.authority.localCredential(ctx, req, req.Upstream)
 			err = cmp.Or(err, d.authority.checkNotRejected(req))
 		}
-		if !errors.Is(err, upstream.ErrConnect) || changed.Wait(ctx) != nil {
-			return credential, err
+		if !errors.Is(err, credential.ErrConnect) || changed.Wait(ctx) != nil {
+			return held, err
 		}
 	}
 }
@@ -127,9 +127,9 @@ func credentialFailure(req *pipeline.Request, err error) error {
 		failure := pipeline.Failure(pipeline.Stale, mcp.CodeStale, problem, "try again, or call another node")
 		failure.Err = cluster.ErrStale
 		return failure
-	case errors.Is(err, upstream.ErrNeedsOperator):
+	case errors.Is(err, credential.ErrNeedsOperator):
 		return pipeline.CredentialFailure(req, errNoToken(req, err), pipeline.BlameConfiguration)
-	case fromEndpoint, !errors.Is(err, upstream.ErrNoCredential) && !errors.Is(err, context.DeadlineExceeded):
+	case fromEndpoint, !errors.Is(err, credential.ErrNoCredential) && !errors.Is(err, context.DeadlineExceeded):
 		err = pipeline.NewFault("needs a token, but its authorization server cannot be used")
 	default:
 		err = errNoToken(req, err)
@@ -139,7 +139,7 @@ func credentialFailure(req *pipeline.Request, err error) error {
 
 // errNoToken introduces the reason why a request has no credential, unless that reason already names the upstream.
 func errNoToken(req *pipeline.Request, cause error) error {
-	if !errors.Is(cause, upstream.ErrNoCredential) {
+	if !errors.Is(cause, credential.ErrNoCredential) {
 		cause = fmt.Errorf("the gateway cannot get a token for %s (%w)", req.Upstream.Name, cause)
 	}
 	return pipeline.AlreadyNamed(cause)
@@ -160,7 +160,7 @@ func (t *Attempt) ClaimsChallenge(resp *http.Response) error {
 		return pipeline.InsufficientClaims("server "+req.Upstream.Name+" wants further claims about the user", claims)
 	}
 	cause := errors.New(t.permit.req.Upstream.Name + " wants further claims about the user")
-	return t.permit.ConnectRequired(cause, upstream.Question{Claims: claims})
+	return t.permit.ConnectRequired(cause, credential.Question{Claims: claims})
 }
 
 // ScopeChallenge returns an error if a 403 response asks for more scopes (MCP, Step-Up Authorization Flow). Otherwise it is nil.
@@ -179,7 +179,7 @@ func (t *Attempt) ScopeChallenge(resp *http.Response) error {
 	}
 	scopes, hasMore := discovery.StepUp(strings.Fields(stored.Scope), challenge)
 	if hasMore && req.Upstream.SharedAccount {
-		return pipeline.CredentialFailure(req, &upstream.ScopeError{Scopes: scopes}, pipeline.BlameConfiguration)
+		return pipeline.CredentialFailure(req, &credential.ScopeError{Scopes: scopes}, pipeline.BlameConfiguration)
 	}
 	refused := slices.DeleteFunc(slices.Clone(challenge.Scopes), func(scope string) bool { return !wasRefusedTwice(stored, scope) })
 	if len(refused) > 0 {
@@ -191,7 +191,7 @@ func (t *Attempt) ScopeChallenge(resp *http.Response) error {
 		return nil // asking for scopes that the user already has would be an endless loop
 	}
 	cause := errors.New(req.Upstream.Name + " wants the scopes " + strings.Join(scopes, " "))
-	return t.permit.ConnectRequired(cause, upstream.Question{Scopes: scopes})
+	return t.permit.ConnectRequired(cause, credential.Question{Scopes: scopes})
 }
 
 // IsRefused reports whether a response asks for a credential, or for another than the one that was sent.

@@ -7,10 +7,10 @@ import (
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/node/credential"
+	"github.com/sallyport-gateway/sallyport/node/credential/provider"
+	"github.com/sallyport-gateway/sallyport/node/credential/tokenclient"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
-	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
-	"github.com/sallyport-gateway/sallyport/node/upstream/tokenclient"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -28,7 +28,7 @@ func TestCredentialErrorsDoNotRevealTheTokenEndpointToCallers(t *testing.T) {
 		},
 		{&tokenclient.Error{Outcome: tokenclient.Refused, Status: 400, Description: "no such client at login.example"}, "400"},
 		{&tokenclient.Error{Outcome: tokenclient.NotSent, Err: cluster.ErrStale}, "this node is cut off"},
-		{upstream.ErrNoCredential, upstream.ErrNoCredential.Error()},
+		{credential.ErrNoCredential, credential.ErrNoCredential.Error()},
 	} {
 		if got := credentialFailure(req, test.err).Error(); strings.Contains(got, "login.example") || !strings.Contains(got, test.want) {
 			t.Errorf("the caller is told %q, want %q without the server's name", got, test.want)

@@ -9,8 +9,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -38,7 +38,7 @@ func hasDeclined(req *pipeline.Request) bool {
 }
 
 // awaitConnection waits for a user who has agreed to open the link, until they finish or decline.
-func (d *Authorized) awaitConnection(ctx context.Context) (upstream.Credential, error) {
+func (d *Authorized) awaitConnection(ctx context.Context) (credential.Credential, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	ctx, stop := d.req.Node.Declines.Watch(ctx, awaitedCredentialID(d.req), time.Now().Add(-declineHold))
@@ -46,7 +46,7 @@ func (d *Authorized) awaitConnection(ctx context.Context) (upstream.Credential, 
 	return d.awaitCredential(ctx)
 }
 
-// explainLink words an upstream.ErrConnect for the audit log. The user reads the text too, so it has nothing that a token endpoint said.
+// explainLink words an credential.ErrConnect for the audit log. The user reads the text too, so it has nothing that a token endpoint said.
 func (a *Authority) explainLink(req *pipeline.Request, err error) error {
 	name := req.Upstream.Name
 	if req.Upstream.Source() != raftfsm.SourceExchange {
@@ -57,10 +57,10 @@ func (a *Authority) explainLink(req *pipeline.Request, err error) error {
 		if c, ok := a.cfg.State.Read().Credential(req.AccountCredentialID(req.Upstream)); ok && c.State == raftfsm.CredentialUncertain {
 			cause = "the authorization server gave no clear answer to a renewal, which cannot safely be repeated"
 		}
-		return fmt.Errorf("%w at %s, because %s", upstream.ErrConnect, name, cause)
+		return fmt.Errorf("%w at %s, because %s", credential.ErrConnect, name, cause)
 	}
-	cause := upstream.SignInProblem(a.cfg.State.Read(), req.Caller.UserID(), time.Now())
-	switch ask := upstream.QuestionOf(err); {
+	cause := credential.SignInProblem(a.cfg.State.Read(), req.Caller.UserID(), time.Now())
+	switch ask := credential.QuestionOf(err); {
 	case ask.Claims != "":
 		cause = "the identity provider wants further proof, such as a second factor"
 	case ask.Prompt == "consent":
@@ -71,11 +71,11 @@ func (a *Authority) explainLink(req *pipeline.Request, err error) error {
 	return signInError(fmt.Sprintf("the user has to sign in again to use %s, because %s", name, cause))
 }
 
-// signInError is an upstream.ErrConnect whose text does not speak of an account.
+// signInError is an credential.ErrConnect whose text does not speak of an account.
 type signInError string
 
 func (e signInError) Error() string { return string(e) }
-func (signInError) Unwrap() error   { return upstream.ErrConnect }
+func (signInError) Unwrap() error   { return credential.ErrConnect }
 
 // recordLink audits a request that ends in a link before it has a credential. refusal is the token endpoint's answer, or "".
 func (d *Authorized) recordLink(cause error, refusal string) {
@@ -92,18 +92,18 @@ func (d *Authorized) recordLink(cause error, refusal string) {
 }
 
 // ConnectRequired returns the error that asks the user to connect the account, grant more scopes or sign in.
-func (p *Permit) ConnectRequired(cause error, ask upstream.Question) error {
+func (p *Permit) ConnectRequired(cause error, ask credential.Question) error {
 	return p.authority.connectRequired(p.req, cause, ask)
 }
 
-func (a *Authority) connectRequired(req *pipeline.Request, cause error, ask upstream.Question) error {
+func (a *Authority) connectRequired(req *pipeline.Request, cause error, ask credential.Question) error {
 	name := req.Upstream.Name
 	prompt := &pipeline.ConnectPrompt{Reason: "the account at " + name + " has to be connected", URL: a.cfg.ConnectURL(name, req.Caller, ask)}
 	prompt.Awaited = a.awaitedAccount(req)
 	switch {
 	case req.Caller.Paused:
 		prompt.Reason = "the user has to sign in again, since their identity provider no longer confirms them"
-	case errors.Is(cause, upstream.ErrRejected):
+	case errors.Is(cause, credential.ErrRejected):
 		prompt.Reason = name + " rejects the user's key or token, so the account has to be connected again"
 	case req.Upstream.Source() == raftfsm.SourceExchange:
 		prompt.Reason = "the user has to sign in before " + name + " can be used"

@@ -13,14 +13,14 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/credential"
+	"github.com/sallyport-gateway/sallyport/node/credential/assertion"
 	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
 	"github.com/sallyport-gateway/sallyport/node/gateway/conceal"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/identity/access"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/node/policy/dailycap"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
-	"github.com/sallyport-gateway/sallyport/node/upstream/assertion"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
@@ -41,7 +41,7 @@ type Permit struct {
 	own      progress
 
 	mu         sync.Mutex // protects credential
-	credential upstream.Credential
+	credential credential.Credential
 }
 
 // progress records whether a request was sent and how old the node's state was at that moment, for the audit log and for error messages.
@@ -70,7 +70,7 @@ func (d *Authorized) Permit(ctx context.Context, foreseeRefusal func(isReviewed 
 		}
 	}
 	use := access.CredentialUse{Since: a.cfg.State.Read().Index() + 1}
-	credential, err := d.findCredential(ctx)
+	held, err := d.findCredential(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -78,19 +78,19 @@ func (d *Authorized) Permit(ctx context.Context, foreseeRefusal func(isReviewed 
 		d.recordError(err)
 		return nil, err
 	}
-	use.Grant = credential.ID
-	use.Mark = markOf(req.Upstream, credential, use.Since-1)
+	use.Grant = held.ID
+	use.Mark = markOf(req.Upstream, held, use.Since-1)
 	use.User = req.Caller.UserID()
 	if req.Upstream.Query != "" {
 		use.URL = raftfsm.CredentialID(req.Upstream.Name, raftfsm.SubjectURL)
 	}
-	use.Headers, use.TLS = upstream.OriginCredentialIDs(req.Upstream)
+	use.Headers, use.TLS = credential.OriginCredentialIDs(req.Upstream)
 	terms := d.out.Guard.Terms()
 	terms.Credentials = use
 	terms.Credentials.Mark = d.streamMark(use.Mark)
 	d.out.Guard.SetTerms(terms)
 
-	if err := d.refuseIfDenied(ctx, credential.ID); err != nil {
+	if err := d.refuseIfDenied(ctx, held.ID); err != nil {
 		return nil, err
 	}
 	if err := foreseeRefusal(d.needsApproval() || d.hasArgumentChecks()); err != nil {
@@ -100,13 +100,13 @@ func (d *Authorized) Permit(ctx context.Context, foreseeRefusal func(isReviewed 
 	if err := d.checkArguments(ctx); err != nil {
 		return nil, err
 	}
-	if err := d.applyMasks(ctx, credential.ID); err != nil {
+	if err := d.applyMasks(ctx, held.ID); err != nil {
 		return nil, err
 	}
 	p.record = d.newRecord(auditrecord.Allowed)
-	p.record.Credential = credential.ID
-	p.record.Generation = credential.Generation
-	p.own.approval, err = d.findApproval(ctx, credential.ID, &p.record)
+	p.record.Credential = held.ID
+	p.record.Generation = held.Generation
+	p.own.approval, err = d.findApproval(ctx, held.ID, &p.record)
 	if err != nil {
 		return nil, err
 	}
@@ -133,7 +133,7 @@ func (d *Authorized) Permit(ctx context.Context, foreseeRefusal func(isReviewed 
 	p.req = d.req
 	p.guard = d.out.Guard
 	p.use = use
-	p.credential = credential
+	p.credential = held
 	p.progress = &p.own
 	p.own.delivery = &d.out.Delivery
 	if p.own.approval != nil && req.Modern {
@@ -195,15 +195,15 @@ func (p *Permit) Renew(ctx context.Context, refused Attempt) error {
 	switch {
 	case errors.As(err, new(*pipeline.Error)): // the exchange of a presented token has failed
 		return err
-	case errors.Is(err, upstream.ErrConnect):
-		return p.ConnectRequired(a.explainLink(p.req, err), upstream.QuestionOf(err))
+	case errors.Is(err, credential.ErrConnect):
+		return p.ConnectRequired(a.explainLink(p.req, err), credential.QuestionOf(err))
 	case err != nil:
 		a.cfg.Logger.Warn("a server refuses its credential",
 			"upstream", u.Name, "credential", refused.credential.ID, "error", withoutRefusal(err))
 		if errors.Is(err, cluster.ErrStale) {
 			return credentialFailure(p.req, err)
 		}
-		if errors.Is(err, upstream.ErrNoCredential) && u.Grant == raftfsm.GrantAuthorizationCode { // the refresh is paused or interrupted
+		if errors.Is(err, credential.ErrNoCredential) && u.Grant == raftfsm.GrantAuthorizationCode { // the refresh is paused or interrupted
 			return credentialFailure(p.req, err)
 		}
 		return pipeline.ErrCredentialRefused
@@ -321,7 +321,7 @@ func (o *Owned) Close() {
 // meanwhile.
 type Attempt struct {
 	permit     *Permit
-	credential upstream.Credential
+	credential credential.Credential
 	assertion  *assertion.Token // see AddAssertion
 }
 
@@ -360,7 +360,7 @@ const (
 // concealer caches the conceal.Secrets for a credential. The cache compares the credential's values and not its generation number, because
 // that number restarts when an upstream is recreated.
 type concealer struct {
-	credential upstream.Credential
+	credential credential.Credential
 	assertion  *assertion.Token
 	secrets    *conceal.Secrets
 }

@@ -7,15 +7,15 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/node/credential"
+	"github.com/sallyport-gateway/sallyport/node/credential/presented"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/identity"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
-	"github.com/sallyport-gateway/sallyport/node/upstream/presented"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // localCredential returns the caller's credential for an upstream, without asking the leader whether an account has just been connected.
-func (a *Authority) localCredential(ctx context.Context, req *pipeline.Request, u *raftfsm.Upstream) (upstream.Credential, error) {
+func (a *Authority) localCredential(ctx context.Context, req *pipeline.Request, u *raftfsm.Upstream) (credential.Credential, error) {
 	if presented.Applies(u, req.Caller) {
 		return a.presentedCredential(ctx, req, u, nil)
 	}
@@ -23,7 +23,9 @@ func (a *Authority) localCredential(ctx context.Context, req *pipeline.Request, 
 }
 
 // replaceCredential returns a replacement for a credential that the upstream has refused.
-func (a *Authority) replaceCredential(ctx context.Context, req *pipeline.Request, old upstream.Credential) (upstream.Credential, error) {
+func (a *Authority) replaceCredential(ctx context.Context, req *pipeline.Request, old credential.Credential) (credential.Credential,
+	error,
+) {
 	if presented.Applies(req.Upstream, req.Caller) {
 		return a.presentedCredential(ctx, req, req.Upstream, &old)
 	}
@@ -31,7 +33,7 @@ func (a *Authority) replaceCredential(ctx context.Context, req *pipeline.Request
 }
 
 // findPresentedCredential is findCredential for a caller whose own token is exchanged.
-func (d *Authorized) findPresentedCredential(ctx context.Context) (upstream.Credential, error) {
+func (d *Authorized) findPresentedCredential(ctx context.Context) (credential.Credential, error) {
 	u := d.req.Upstream
 	credential, err := d.authority.presentedCredential(ctx, d.req, u, nil)
 	switch {
@@ -46,8 +48,8 @@ func (d *Authorized) findPresentedCredential(ctx context.Context) (upstream.Cred
 // presentedCredential returns the credential for which the caller's own token has been exchanged. refused is the one that the upstream has
 // just refused, or nil. A failure never falls back to the stored sign-in, which would bypass the provider's conditional access.
 func (a *Authority) presentedCredential(
-	ctx context.Context, req *pipeline.Request, u *raftfsm.Upstream, refused *upstream.Credential,
-) (upstream.Credential, error) {
+	ctx context.Context, req *pipeline.Request, u *raftfsm.Upstream, refused *credential.Credential,
+) (credential.Credential, error) {
 	credential, err := a.cfg.Presented.Credential(ctx, u, req.Caller, forwardedCall(req), refused)
 	if err != nil && ctx.Err() == nil {
 		err = presentedFailure(req, err)

@@ -15,11 +15,11 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/oauthmeta"
 	"github.com/sallyport-gateway/sallyport/internal/textfile"
+	"github.com/sallyport-gateway/sallyport/node/credential"
+	"github.com/sallyport-gateway/sallyport/node/credential/presented"
+	"github.com/sallyport-gateway/sallyport/node/credential/tokenclient"
 	"github.com/sallyport-gateway/sallyport/node/gateway/conceal"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
-	"github.com/sallyport-gateway/sallyport/node/upstream/presented"
-	"github.com/sallyport-gateway/sallyport/node/upstream/tokenclient"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -220,19 +220,19 @@ func tokenRefusalOf(err error) string {
 	if failure, ok := errors.AsType[*presented.Failure](err); ok {
 		return failure.Refusal
 	}
-	return upstream.RefusalOf(err)
+	return credential.RefusalOf(err)
 }
 
 // withoutRefusal returns a failure to get a credential without the token endpoint's words, for logs and for fields that teams see.
 func withoutRefusal(err error) error {
-	if upstream.RefusalOf(err) == "" {
+	if credential.RefusalOf(err) == "" {
 		return err
 	}
 	if failed, ok := errors.AsType[*tokenclient.Error](err); ok {
 		return withoutDescription(failed)
 	}
-	if errors.Is(err, upstream.ErrConnect) {
-		return upstream.ErrConnect
+	if errors.Is(err, credential.ErrConnect) {
+		return credential.ErrConnect
 	}
 	return errors.New("the user's token could not be refreshed")
 }

@@ -6,9 +6,9 @@ import (
 	"net/http"
 
 	"github.com/sallyport-gateway/sallyport/api/auditrecord"
+	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/identity/access"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -24,7 +24,7 @@ func (t *Attempt) IsKeyForbidden(method string, resp *http.Response) bool {
 	return (auditrecord.IsHandshake(method) || method == "tools/list") && resp.Header.Get("Retry-After") == ""
 }
 
-// ConfirmRejection is for a request that has failed with upstream.ErrRejected. It records the rejection if the request proves one, and
+// ConfirmRejection is for a request that has failed with credential.ErrRejected. It records the rejection if the request proves one, and
 // reports whether this or an earlier request has done so.
 //
 // The request then stops counting as a use of the credential, so that a stream which waits for the replacement does not end with it.
@@ -41,11 +41,11 @@ func (p *Permit) ConfirmRejection(ctx context.Context) bool {
 	return true
 }
 
-// checkNotRejected returns upstream.ErrConnect if the caller's user has to replace their credential.
+// checkNotRejected returns credential.ErrConnect if the caller's user has to replace their credential.
 func (a *Authority) checkNotRejected(req *pipeline.Request) error {
 	c, ok := a.cfg.State.Read().Credential(req.AccountCredentialID(req.Upstream))
-	if ok && upstream.MustBeReplaced(req.Upstream, c) {
-		return fmt.Errorf("%w at %s, because %w", upstream.ErrConnect, req.Upstream.Name, upstream.ErrRejected)
+	if ok && credential.MustBeReplaced(req.Upstream, c) {
+		return fmt.Errorf("%w at %s, because %w", credential.ErrConnect, req.Upstream.Name, credential.ErrRejected)
 	}
 	return nil
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
-	"github.com/sallyport-gateway/sallyport/node/upstream/presented"
+	"github.com/sallyport-gateway/sallyport/node/credential/presented"
 )
 
 const (

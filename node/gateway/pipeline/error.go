@@ -13,12 +13,12 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/node/credential/assertion"
 	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
 	"github.com/sallyport-gateway/sallyport/node/gateway/check"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/identity/access"
 	"github.com/sallyport-gateway/sallyport/node/policy/redaction"
-	"github.com/sallyport-gateway/sallyport/node/upstream/assertion"
 )
 
 // Error is a request's failure, with everything needed to write the client's response and the audit record.

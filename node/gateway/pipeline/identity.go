@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/sallyport-gateway/sallyport/node/upstream/presented"
+	"github.com/sallyport-gateway/sallyport/node/credential/presented"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

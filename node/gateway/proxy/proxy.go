@@ -15,6 +15,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/turn"
+	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
 	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
 	"github.com/sallyport-gateway/sallyport/node/gateway/content"
@@ -23,7 +24,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/identity/access"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
 )
 
 // Catalog knows the tools that upstreams list for each caller.
@@ -120,7 +120,7 @@ func (p *Proxy) Handle(ctx context.Context, req *pipeline.Request, out *pipeline
 	}
 	granted.ExplainFailure(&out.Outcome, err)
 	granted.ReportOutcome(out, err)
-	if errors.Is(err, upstream.ErrRejected) && granted.ConfirmRejection(ctx) {
+	if errors.Is(err, credential.ErrRejected) && granted.ConfirmRejection(ctx) {
 		return p.serveRejected(ctx, authorized, req, out, err)
 	}
 	return err

@@ -12,7 +12,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
-	known "github.com/sallyport-gateway/sallyport/node/upstream/provider"
+	known "github.com/sallyport-gateway/sallyport/node/credential/provider"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/browsertest"
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
-	known "github.com/sallyport-gateway/sallyport/node/upstream/provider"
+	known "github.com/sallyport-gateway/sallyport/node/credential/provider"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

@@ -167,7 +167,7 @@ func (l *Login) TakeConnectFlow(ctx context.Context, r *http.Request) (*raftfsm.
 		return f, nil, failed(OutcomeOtherBrowser, "the callback from %q belongs to a flow that another browser started", flow.Issuer)
 	}
 	issuer := flow.Issuer
-	if issuer == flow.TokenURL { // the endpoints were given by hand, so the flow has no issuer: upstream.Manager.Finish checks iss
+	if issuer == flow.TokenURL { // the endpoints were given by hand, so the flow has no issuer: credential.Manager.Finish checks iss
 		issuer = callback.Get("iss")
 	}
 	return flow, callback, checkIssuer(r, flow.RedirectURI, issuer, flow.IssuerSent, callback)

@@ -4,15 +4,15 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/server/addresses"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/node/web/userpages"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // ConnectURL returns the page at which the caller's user connects an upstream, or signs in if that is all that is needed.
-func (a Access) ConnectURL(name string, caller identity.Caller, ask upstream.Question) string {
+func (a Access) ConnectURL(name string, caller identity.Caller, ask credential.Question) string {
 	view := a.Cluster.Read()
 	base := addresses.ClusterURL(view)
 	if base == "" {
@@ -38,7 +38,7 @@ func (a Access) ConnectURL(name string, caller identity.Caller, ask upstream.Que
 	return path + "invitation=" + a.invite(caller, name) // last, because a link that is cut off there still works
 }
 
-func (a Access) signInPath(view raftfsm.View, name string, caller identity.Caller, ask upstream.Question) string {
+func (a Access) signInPath(view raftfsm.View, name string, caller identity.Caller, ask credential.Question) string {
 	query := url.Values{"return": {userpages.PathConnect}}
 	if caller.Agent.ReturnURL != "" {
 		query.Set("return", userpages.PathConnect+"/"+name+userpages.SuffixReturn+"?invitation="+a.invite(caller, name))

@@ -7,7 +7,7 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/upstream"
+	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -41,7 +41,7 @@ func (c *Handler) finishConnect(w http.ResponseWriter, r *http.Request, flow *ra
 		return
 	}
 	switch err := c.connections.Finish(r.Context(), flow, answer); {
-	case errors.Is(err, upstream.ErrAccountKept):
+	case errors.Is(err, credential.ErrAccountKept):
 		c.showAccountKept(w, r, flow.Upstream)
 	case err != nil && flow.Shared:
 		c.failLink(w, r, err, l)

@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/node/identity"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/node/web/once"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -300,9 +300,9 @@ func (c *Handler) startConnect(w http.ResponseWriter, r *http.Request, l link, v
 		c.failLink(w, r, err, l)
 		return
 	}
-	address, err := c.connections.Connect(r.Context(), upstream.ConnectRequest{
+	address, err := c.connections.Connect(r.Context(), credential.ConnectRequest{
 		User: v.user.ID, Upstream: l.upstream, Browser: c.signIn.BindBrowser(w, r), Return: l.path(),
-		Question: upstream.Question{Scopes: l.scopes, Claims: l.claims},
+		Question: credential.Question{Scopes: l.scopes, Claims: l.claims},
 	})
 	if err != nil {
 		c.recordFailure(v, l.upstream, err)

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
+	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -36,8 +36,8 @@ func TestDeclineEndsTheWaitOfTheUsersAppsAndIsAudited(t *testing.T) {
 			func(f *fixture, page *view) { f.decline(page).assertPage(f.t, http.StatusOK, "Your connections") },
 			account, `[corp#alice crm: the user chose "Do not connect"]`,
 		},
-		"at the vendor":  {atVendor("error", upstream.ErrDeclined), account, "[corp#alice crm: " + upstream.ErrDeclined.Error() + "]"},
-		"a refused code": {atVendor("code", upstream.ErrCode), "[]", "[corp#alice crm: " + upstream.ErrCode.Error() + "]"},
+		"at the vendor":  {atVendor("error", credential.ErrDeclined), account, "[corp#alice crm: " + credential.ErrDeclined.Error() + "]"},
+		"a refused code": {atVendor("code", credential.ErrCode), "[]", "[corp#alice crm: " + credential.ErrCode.Error() + "]"},
 		"a hidden server": {func(f *fixture, page *view) {
 			form := page.form(f.t, "/connect/crm", url.Values{"do": {"decline"}})
 			f.browser.post(f.gateway.URL+"/connect/forbidden", form).assertPage(f.t, http.StatusOK, "Your connections")

@@ -6,7 +6,7 @@ import (
 	"net/http"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
+	"github.com/sallyport-gateway/sallyport/node/credential"
 )
 
 // Outcome identifies the error page for a failed sign-in or account connection.
@@ -228,14 +228,14 @@ func outcomeOf(err error) Outcome {
 		err  error
 		page Outcome
 	}{
-		{upstream.ErrValue, BadValue},
-		{upstream.ErrNotConnectable, NoUpstream},
-		{upstream.ErrNoPublicURL, NoPublicURL},
-		{upstream.ErrDeclined, Refused},
-		{upstream.ErrIssuer, WrongIssuer},
-		{upstream.ErrCode, CodeRefused},
-		{upstream.ErrChanged, Changed},
-		{upstream.ErrServer, Server},
+		{credential.ErrValue, BadValue},
+		{credential.ErrNotConnectable, NoUpstream},
+		{credential.ErrNoPublicURL, NoPublicURL},
+		{credential.ErrDeclined, Refused},
+		{credential.ErrIssuer, WrongIssuer},
+		{credential.ErrCode, CodeRefused},
+		{credential.ErrChanged, Changed},
+		{credential.ErrServer, Server},
 	} {
 		if errors.Is(err, of.err) {
 			return of.page

@@ -3,7 +3,7 @@ package userpages
 import (
 	"net/url"
 
-	"github.com/sallyport-gateway/sallyport/node/upstream"
+	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -18,7 +18,7 @@ type signInNeed struct {
 // signInNeedOf returns nil unless the signed-in user must sign in again to use a server. returnTo is the page to which that leads back.
 func (c *Handler) signInNeedOf(v *viewer, u *raftfsm.Upstream, returnTo string) *signInNeed {
 	view := c.store.Read()
-	cause := upstream.WhyMustSignIn(view, u, v.user.ID, c.now())
+	cause := credential.WhyMustSignIn(view, u, v.user.ID, c.now())
 	if cause == "" {
 		return nil
 	}

@@ -24,9 +24,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/browsertest"
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
+	"github.com/sallyport-gateway/sallyport/node/credential"
+	"github.com/sallyport-gateway/sallyport/node/credential/provider"
 	"github.com/sallyport-gateway/sallyport/node/identity/login"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
-	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -110,7 +110,7 @@ type connections struct {
 	err         error
 	answer      func(url.Values)
 	address     string // if set, overrides the URL to which browsers are redirected
-	began       []upstream.ConnectRequest
+	began       []credential.ConnectRequest
 	finished    int
 	entered     []string
 	describeErr error
@@ -132,14 +132,14 @@ func newConnections(t *testing.T, state *statetest.State) *connections {
 }
 
 // Describe implements Connections.
-func (c *connections) Describe(context.Context, string, string) (upstream.Connection, error) {
+func (c *connections) Describe(context.Context, string, string) (credential.Connection, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return upstream.Connection{Issuer: c.server.URL, Scopes: []string{"crm.read"}}, c.describeErr
+	return credential.Connection{Issuer: c.server.URL, Scopes: []string{"crm.read"}}, c.describeErr
 }
 
 // Connect implements Connections.
-func (c *connections) Connect(ctx context.Context, r upstream.ConnectRequest) (string, error) {
+func (c *connections) Connect(ctx context.Context, r credential.ConnectRequest) (string, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.began = append(c.began, r)
@@ -157,7 +157,7 @@ func (c *connections) callback() string {
 	return settings.PublicURL + PathCallback + "/its-own"
 }
 
-func (c *connections) flow(r upstream.ConnectRequest, state string, expiry time.Time) raftfsm.Flow {
+func (c *connections) flow(r credential.ConnectRequest, state string, expiry time.Time) raftfsm.Flow {
 	id := sha256.Sum256([]byte(state))
 	var binding uint64
 	if u, ok := c.state.Read().Upstream(r.Upstream); ok {

@@ -16,7 +16,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/health"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
+	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/node/web/frame"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -51,9 +51,9 @@ type SignIn interface {
 
 // Connections obtains and stores users' credentials for upstreams.
 type Connections interface {
-	Describe(ctx context.Context, user, name string) (upstream.Connection, error)
+	Describe(ctx context.Context, user, name string) (credential.Connection, error)
 	// Connect starts a flow and returns the authorization URL.
-	Connect(context.Context, upstream.ConnectRequest) (authorizeURL string, err error)
+	Connect(context.Context, credential.ConnectRequest) (authorizeURL string, err error)
 	// Finish redeems the authorization code of an account that is being connected. The caller has consumed the flow record, and checked its
 	// browser and issuer.
 	Finish(context.Context, *raftfsm.Flow, url.Values) error

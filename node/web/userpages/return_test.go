@@ -11,7 +11,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 	"github.com/sallyport-gateway/sallyport/node/audit"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
+	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -68,12 +68,12 @@ func TestUserWhoFailsCanGoBackToTheApp(t *testing.T) {
 		open func(*fixture) *view
 	}{
 		"refusal at the authorization server": {"Go back to", failing(func(c *connections) {
-			c.answer = func(url.Values) { c.err = upstream.ErrDeclined }
+			c.answer = func(url.Values) { c.err = credential.ErrDeclined }
 		})},
 		"wrong issuer":     {"Go back to", failing(func(c *connections) { c.answer = func(v url.Values) { v.Del("iss") } })},
 		"unexpected fault": {"Go back to", failing(func(c *connections) { c.err = errors.New("the cause") })},
 		"expired flow": {"Go back to", func(f *fixture) *view {
-			began := upstream.ConnectRequest{User: "corp#alice", Upstream: "crm", Return: chatLink}
+			began := credential.ConnectRequest{User: "corp#alice", Upstream: "crm", Return: chatLink}
 			f.state.Must(&raftfsm.PutFlow{Flow: f.connections.flow(began, "late", time.Now().Add(-time.Second)), Sealed: []byte("sealed")})
 			return f.browser.get(f.gateway.URL + "/callback?code=a&state=late")
 		}},

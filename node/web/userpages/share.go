@@ -6,8 +6,8 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/node/identity/admins"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -89,7 +89,7 @@ func (c *Handler) startShare(w http.ResponseWriter, r *http.Request, v *viewer, 
 		return
 	}
 	l := link{upstream: name}
-	address, err := c.connections.Connect(r.Context(), upstream.ConnectRequest{
+	address, err := c.connections.Connect(r.Context(), credential.ConnectRequest{
 		User: v.user.ID, Upstream: name, Shared: true, Browser: c.signIn.BindBrowser(w, r), Return: l.path(),
 	})
 	if err != nil {
@@ -110,7 +110,7 @@ func (c *Handler) showShared(w http.ResponseWriter, r *http.Request, name string
 	c.show(w, r, http.StatusOK, "shared", name+" is connected for all callers", page)
 }
 
-// showAccountKept explains upstream.ErrAccountKept.
+// showAccountKept explains credential.ErrAccountKept.
 func (c *Handler) showAccountKept(w http.ResponseWriter, r *http.Request, name string) {
 	c.show(w, r, http.StatusConflict, "message", name+" keeps its previous account", message{
 		Text: "The server sent no refresh token, so this connection would soon have expired. All callers still use the previous one. " +

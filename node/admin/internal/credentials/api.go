@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/admin/internal/resources"
 	"github.com/sallyport-gateway/sallyport/node/admin/internal/route"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
+	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -19,7 +19,7 @@ type API struct {
 	Policies  resources.Policies
 	Data      route.DataSealer
 	Refresher Refresher
-	Discover  func(context.Context, *raftfsm.Upstream, upstream.PreviewCredential) (upstream.Preview, error)
+	Discover  func(context.Context, *raftfsm.Upstream, credential.PreviewCredential) (credential.Preview, error)
 	ListTools func(ctx context.Context, upstream, token string) ([]ListedTool, error)
 }
 

@@ -11,8 +11,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/admin/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/admin/internal/route"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
-	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
+	"github.com/sallyport-gateway/sallyport/node/credential"
+	"github.com/sallyport-gateway/sallyport/node/credential/provider"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -83,7 +83,7 @@ func WithWithdrawn(v raftfsm.View, credentials iter.Seq[*raftfsm.Credential]) it
 		if stored, ok := v.Credential(c.ID); ok {
 			c = *stored
 		}
-		c.FailureReason, c.Problem = upstream.SharedFailure(v, u)
+		c.FailureReason, c.Problem = credential.SharedFailure(v, u)
 		failing = append(failing, &c)
 	}
 	slices.SortFunc(failing, func(a, b *raftfsm.Credential) int { return cmp.Compare(a.ID, b.ID) })
@@ -170,7 +170,7 @@ func (a *API) serveListCredentials(ctx context.Context, in *listCredentialsInput
 			}
 			out := NewCredential(c)
 			out.Needs = needs
-			out.Problem = cmp.Or(out.Problem, upstream.SharedAccountProblem(v, c, a.Clock()))
+			out.Problem = cmp.Or(out.Problem, credential.SharedAccountProblem(v, c, a.Clock()))
 			out.UserName = lookup.UserName(ctx, v, strings.TrimPrefix(c.Subject, raftfsm.UserSubject("")))
 			return out
 		})

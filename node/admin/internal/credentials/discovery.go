@@ -11,8 +11,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/api/manifest"
 	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/admin/internal/route"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
-	"github.com/sallyport-gateway/sallyport/node/upstream/regional"
+	"github.com/sallyport-gateway/sallyport/node/credential"
+	"github.com/sallyport-gateway/sallyport/node/credential/regional"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -31,7 +31,7 @@ func (a *API) serveDiscover(ctx context.Context, in *discoverInput) (*wire.Disco
 	if problems := d.Validate(); len(problems) > 0 {
 		return nil, route.Invalid(problems)
 	}
-	c := upstream.PreviewCredential{
+	c := credential.PreviewCredential{
 		Header: in.Body.Header, ClientID: in.Body.ClientID, Secret: in.Body.Secret.Value(), Scopes: in.Body.Scopes,
 	}
 	if (c.Header != "" && c.ClientID != "") || (c.Header+c.ClientID == "") != c.Secret.Empty() {

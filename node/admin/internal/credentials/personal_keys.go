@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/admin/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/admin/internal/route"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
+	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -49,8 +49,8 @@ func (a *API) setPersonalKeys(ctx context.Context, id string, keys wire.Personal
 	for _, header := range u.UserHeaders() {
 		values = append(values, crypto.SecretString(given.Get(header)))
 	}
-	command, err := upstream.SealPersonalKeys(a.Data, v, u, user, values, a.Now())
-	if errors.Is(err, upstream.ErrValue) || len(keys.Headers) != len(values) {
+	command, err := credential.SealPersonalKeys(a.Data, v, u, user, values, a.Now())
+	if errors.Is(err, credential.ErrValue) || len(keys.Headers) != len(values) {
 		wanted := fmt.Sprintf("must have exactly these headers, each with one line of at most 8 KiB: %s", strings.Join(u.UserHeaders(), ", "))
 		return nil, manifest.Problems{{Pointer: "/headers", Message: wanted}}
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/node/admin/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/admin/internal/route"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
+	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -167,9 +167,9 @@ func replacementAdvice(v raftfsm.View, c *raftfsm.Credential) string {
 	case c.IsIdentity():
 		return "the user has to sign in again"
 	case c.IsSharedAccount():
-		return "an administrator must reconnect it, at " + upstream.ConnectPage(v, c.Upstream)
+		return "an administrator must reconnect it, at " + credential.ConnectPage(v, c.Upstream)
 	case c.Subject != raftfsm.SubjectGateway:
-		return "the user has to connect again, at " + upstream.ConnectPage(v, c.Upstream)
+		return "the user has to connect again, at " + credential.ConnectPage(v, c.Upstream)
 	case c.State == raftfsm.CredentialRevoked, c.Grant == raftfsm.GrantStatic:
 		return applyAgain(c)
 	default:

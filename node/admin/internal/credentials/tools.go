@@ -15,8 +15,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/admin/internal/route"
+	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/node/policy"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -26,9 +26,9 @@ func explainListFailure(v raftfsm.View, p route.Principal, u *raftfsm.Upstream, 
 	switch {
 	case u.PerUser() && v.SignedInAdmin(p.TokenID) == nil:
 		return huma.Error409Conflict(perPerson + ", and only a sign-in uses yours: sign in as a person, in the console or with `sallyport login`")
-	case errors.Is(err, upstream.ErrConnect):
+	case errors.Is(err, credential.ErrConnect):
 		return huma.Error409Conflict(perPerson + ", and you have none that works: once you may use the server, connect yours at " +
-			upstream.ConnectPage(v, u.Name))
+			credential.ConnectPage(v, u.Name))
 	}
 	return huma.Error502BadGateway(describeListFailure(p, err))
 }

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/api/wire"
+	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/node/identity/admins"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -80,7 +80,7 @@ func leftoverAccounts(v raftfsm.View, ids []string) (list []wire.Leftover) {
 		if c.State == raftfsm.CredentialActive && slices.Contains(ids, c.ConnectedBy) {
 			list = append(list, wire.Leftover{
 				Kind: "account", ID: c.ID, Message: "The shared account at server " + c.Upstream + " keeps working. They connected it.",
-				Remedy: "Connect an account that the company controls at " + upstream.ConnectPage(v, c.Upstream),
+				Remedy: "Connect an account that the company controls at " + credential.ConnectPage(v, c.Upstream),
 			})
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/internal/pemfile"
 	"github.com/sallyport-gateway/sallyport/node/admin/internal/lookup"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
+	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -110,7 +110,7 @@ func scopeRisks(v raftfsm.View) (risks []wire.Risk) {
 			if !c.IsAccount() || c.State != raftfsm.CredentialActive {
 				continue
 			}
-			for _, scope := range upstream.ScopesAddedSince(u, c) {
+			for _, scope := range credential.ScopesAddedSince(u, c) {
 				lacking[scope]++
 			}
 		}

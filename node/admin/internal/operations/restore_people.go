@@ -11,8 +11,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/admin/convert"
 	"github.com/sallyport-gateway/sallyport/node/admin/internal/route"
+	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/node/identity"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -31,7 +31,7 @@ func (a *API) serveTryRefreshTokens(ctx context.Context, in *trialsInput) (*wire
 
 func (a *API) tryRefreshTokens(ctx context.Context, isDryRun bool) ([]wire.AccountSurvival, error) {
 	v := a.Store.Read()
-	accounts := convert.Survival(upstream.CountSurvival(v))
+	accounts := convert.Survival(credential.CountSurvival(v))
 	triable := 0
 	for _, n := range accounts {
 		triable += n.Triable
@@ -51,7 +51,7 @@ func (a *API) tryRefreshTokens(ctx context.Context, isDryRun bool) ([]wire.Accou
 	if _, err := a.Commit(ctx, c, command); err != nil {
 		return nil, err
 	}
-	return convert.Survival(upstream.CountSurvival(a.Store.Read())), nil
+	return convert.Survival(credential.CountSurvival(a.Store.Read())), nil
 }
 
 // countPeople returns what a restore does to accounts and leavers.
@@ -60,7 +60,7 @@ func countPeople(before, archive, after raftfsm.View, now time.Time) ([]wire.Acc
 		_, wasKnown := before.User(u.ID) // without raftfsm.FeatureUnconfirmedUsers, the state does not mark restored users
 		return !wasKnown || after.IsUnconfirmed(u)
 	})
-	return convert.Survival(upstream.CountSurvival(after, before, archive)), convert.Unconfirmed(unconfirmed)
+	return convert.Survival(credential.CountSurvival(after, before, archive)), convert.Unconfirmed(unconfirmed)
 }
 
 // disasterRisks returns what a restore, a rollback or a recovery has left to do.
@@ -80,7 +80,7 @@ func disasterRisks(v raftfsm.View, now time.Time) []wire.Risk {
 	if !v.Has(raftfsm.FeatureRefreshTrial) {
 		remedy = "Tell these users. " + raftfsm.FeatureRefreshTrial.Refusal("Trying each token once") + "."
 	}
-	for _, n := range convert.Survival(upstream.CountSurvival(v)) {
+	for _, n := range convert.Survival(credential.CountSurvival(v)) {
 		if n.Triable == 0 || !hasRecentlyWithheld(v, n.Upstream, since) {
 			continue
 		}
@@ -100,7 +100,7 @@ func disasterRisks(v raftfsm.View, now time.Time) []wire.Risk {
 // hasRecentlyWithheld reports whether an upstream has an account whose refresh was withheld after since, or is yet to be.
 func hasRecentlyWithheld(v raftfsm.View, name string, since int64) bool {
 	for c := range v.CredentialsAt(name) {
-		if (c.State == raftfsm.CredentialActive || c.ModifyTime > since) && upstream.IsWithheld(v, c) {
+		if (c.State == raftfsm.CredentialActive || c.ModifyTime > since) && credential.IsWithheld(v, c) {
 			return true
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/sallyport-gateway/sallyport/api/wire"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
+	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -18,7 +18,7 @@ func connectorRisks(v raftfsm.View) (risks []wire.Risk) {
 		risks = append(risks, wire.Risk{
 			Kind: "accounts", Subject: "upstream/" + c.Upstream,
 			Message: fmt.Sprintf("its shared account was connected by %s, whose access has ended, and may be their own account", c.ConnectedBy),
-			Remedy:  "Connect an account that the company controls at " + upstream.ConnectPage(v, c.Upstream),
+			Remedy:  "Connect an account that the company controls at " + credential.ConnectPage(v, c.Upstream),
 		})
 	}
 	return risks

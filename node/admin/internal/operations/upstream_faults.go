@@ -5,8 +5,8 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/node/credential/availability"
 	"github.com/sallyport-gateway/sallyport/node/telemetry/activity"
-	"github.com/sallyport-gateway/sallyport/node/upstream/availability"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

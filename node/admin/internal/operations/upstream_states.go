@@ -7,9 +7,9 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/node/credential"
+	"github.com/sallyport-gateway/sallyport/node/credential/availability"
 	"github.com/sallyport-gateway/sallyport/node/telemetry/activity"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
-	"github.com/sallyport-gateway/sallyport/node/upstream/availability"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -78,7 +78,7 @@ func upstreamState(
 		return wire.UpstreamState{State: wire.UpstreamStopped, Reason: "an operator has stopped all calls to the server"}
 	}
 	// An unknown condition of a credential counts only if a failure is behind it, and not if no credential has been needed yet.
-	failure, _ := upstream.SharedFailure(v, u)
+	failure, _ := credential.SharedFailure(v, u)
 	for _, c := range conditions {
 		switch {
 		case c.NeedsAttention():

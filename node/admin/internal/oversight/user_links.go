@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
+	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -15,7 +15,7 @@ import (
 
 // addExpiredSignIn reports a server for which the gateway cannot exchange the user's sign-in, unless a finding already asks for a new one.
 func addExpiredSignIn(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User, server *raftfsm.Upstream, now time.Time) {
-	cause := upstream.WhyMustSignIn(v, server, u.ID, now)
+	cause := credential.WhyMustSignIn(v, server, u.ID, now)
 	if cause == "" || hasFinding(p, "access", "") || hasFinding(p, "account", "") || hasFinding(p, "account", server.Name) {
 		return
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/admin/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/admin/internal/route"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
+	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -181,7 +181,7 @@ func publicURLNotes(v raftfsm.View, next *raftfsm.Settings) []string {
 		return nil
 	}
 	n := lookup.CountIf(v.Credentials(), func(c *raftfsm.Credential) bool {
-		return isConnectedAccount(c) && upstream.DocumentBase(c.ClientID) == old.PublicURL
+		return isConnectedAccount(c) && credential.DocumentBase(c.ClientID) == old.PublicURL
 	})
 	if n == 0 {
 		return nil

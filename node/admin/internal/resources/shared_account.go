@@ -8,8 +8,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/api/manifest"
 	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/admin/internal/route"
+	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/node/identity/admins"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -39,8 +39,8 @@ func sharedAccountStatus(v raftfsm.View, u *raftfsm.Upstream, now time.Time) (st
 	if !u.SharedAccount {
 		return status
 	}
-	status.ConnectURL = upstream.ConnectPage(v, u.Name)
-	status.Problem = upstream.SharedAccountCondition(v, u, now).Message
+	status.ConnectURL = credential.ConnectPage(v, u.Name)
+	status.Problem = credential.SharedAccountCondition(v, u, now).Message
 	if c, ok := v.SharedAccount(u.Name); ok && len(c.Sealed) > 0 && c.Aside == nil {
 		status.Account = c.Account
 		status.ConnectedBy = c.ConnectedBy

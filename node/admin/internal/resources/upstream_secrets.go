@@ -7,7 +7,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/api/manifest"
 	"github.com/sallyport-gateway/sallyport/internal/pemfile"
-	"github.com/sallyport-gateway/sallyport/node/upstream/credentialparts"
+	"github.com/sallyport-gateway/sallyport/node/credential/credentialparts"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

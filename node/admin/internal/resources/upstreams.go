@@ -16,8 +16,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/admin/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/admin/internal/route"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
-	"github.com/sallyport-gateway/sallyport/node/upstream/credentialparts"
+	"github.com/sallyport-gateway/sallyport/node/credential"
+	"github.com/sallyport-gateway/sallyport/node/credential/credentialparts"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -38,7 +38,7 @@ func (a *API) upstreams() resource[manifest.Upstream] {
 			d.Status.Pin = PinStatus(v, r)
 			d.Status.SharedAccount = sharedAccountStatus(v, r, a.Clock())
 			d.Status.LastError = manifest.LastErrorOf(r.LastError)
-			_, d.Status.ClientCertExpires = upstream.ClientCertValidity(r)
+			_, d.Status.ClientCertExpires = credential.ClientCertValidity(r)
 			d.Status.Today = lookup.DailyUse(v, raftfsm.CapUpstream, name)
 			d.Status.ToolsToday = dailyUseOfTools(v, r)
 			return d, r.EditIndex(), true

@@ -18,8 +18,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
+	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/node/policy"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -72,7 +72,7 @@ func (b *bench) elect() {
 	b.stop = cancel
 	go Announce(ctx, Config{
 		Store: b, Control: b.Control, Survey: b.takeSurvey, Network: b, Health: b.health,
-		AccountExpiry: upstream.SharedAccountExpiry, ConnectPage: upstream.ConnectPage,
+		AccountExpiry: credential.SharedAccountExpiry, ConnectPage: credential.ConnectPage,
 		ConsolePath: "/console/", FormerNames: policy.New(b).FormerNames,
 	})
 	b.run(0)
