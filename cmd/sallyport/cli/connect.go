@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/sallyport-gateway/sallyport/cmd/sallyport/bridge"
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli/profile"
-	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli/stdio"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/mcp/clientsetup"
 	"github.com/sallyport-gateway/sallyport/transport"
@@ -79,7 +79,7 @@ func (a *app) serveStdio(c *cobra.Command, urls []string, as connection) error {
 	if err != nil {
 		return reportStartupError(c, err)
 	}
-	err = stdio.Run(c.Context(), stdio.Config{
+	err = bridge.Run(c.Context(), bridge.Config{
 		Nodes: nodes, In: c.InOrStdin(), Out: c.OutOrStdout(),
 		Logger: slog.New(slog.NewTextHandler(c.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelWarn})),
 	})
@@ -90,7 +90,7 @@ func (a *app) serveStdio(c *cobra.Command, urls []string, as connection) error {
 }
 
 // findNodes resolves the token, CA and transport for each URL. hangUp closes the connections and must be called even after an error.
-func findNodes(c *cobra.Command, urls []string, as connection) (nodes []stdio.Node, hangUp func(), err error) {
+func findNodes(c *cobra.Command, urls []string, as connection) (nodes []bridge.Node, hangUp func(), err error) {
 	var networks []*transport.Client
 	var user *signInClient // signs in once for all URLs
 	hangUp = func() {
@@ -119,7 +119,7 @@ func findNodes(c *cobra.Command, urls []string, as connection) (nodes []stdio.No
 			return nil, hangUp, err
 		}
 		network := dial(access.RootCAs)
-		node := stdio.Node{URL: endpoint, Token: access.Token, Transport: network, Discovery: discovery}
+		node := bridge.Node{URL: endpoint, Token: access.Token, Transport: network, Discovery: discovery}
 		if access.Token.Empty() {
 			if user == nil {
 				if user, err = newSignInClient(c, access, network); err != nil {
@@ -153,11 +153,11 @@ func endpoint(address string) (string, error) {
 const maxCAFile = 1 << 20
 
 // newDiscovery returns the settings for discovering the other nodes of the gateway at access. dial returns a transport that trusts roots.
-func newDiscovery(access profile.Access, dial func(roots *x509.CertPool) *transport.Client) (*stdio.Discovery, error) {
+func newDiscovery(access profile.Access, dial func(roots *x509.CertPool) *transport.Client) (*bridge.Discovery, error) {
 	if access.CAFile == "" && !strings.HasPrefix(access.Origin, "https:") {
 		return nil, nil // there is neither a CA nor a secure way to learn one
 	}
-	d := &stdio.Discovery{Transport: func(authority []byte) http.RoundTripper {
+	d := &bridge.Discovery{Transport: func(authority []byte) http.RoundTripper {
 		// Behind a load balancer with a public certificate, the nodes themselves often have only certificates from the cluster's CA.
 		roots := x509.NewCertPool()
 		if access.RootCAs != nil {

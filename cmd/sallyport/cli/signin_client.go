@@ -72,7 +72,7 @@ func signInClientFor(c *cobra.Command, access profile.Access, network http.Round
 	}
 }
 
-// accessToken returns a valid access token other than refused, refreshing or signing in if necessary. It is used as a stdio.Login.
+// accessToken returns a valid access token other than refused, refreshing or signing in if necessary. It is used as a bridge.Login.
 func (p *signInClient) accessToken(ctx context.Context, refused crypto.Secret) (crypto.Secret, error) {
 	p.mu.Lock()
 	if p.session.Fresh() && !p.session.Access.Equal(refused) {
