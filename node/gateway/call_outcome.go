@@ -11,8 +11,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/credential"
 	"github.com/sallyport-gateway/sallyport/node/credential/availability"
 	"github.com/sallyport-gateway/sallyport/node/credential/presented"
-	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
+	"github.com/sallyport-gateway/sallyport/node/gateway/upstream"
 	"github.com/sallyport-gateway/sallyport/node/identity/access"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -63,7 +63,7 @@ func judgeFailure(req *pipeline.Request, out *pipeline.Outcome, failure *pipelin
 	switch {
 	case isForbidden && u.PerUser(): // the refusal may concern only this user, and connecting again would not help
 		return credential.Call{}, false
-	case isForbidden, errors.Is(failure, backend.ErrForbidden) && !u.PerUser(): // a credential's condition counts only 401
+	case isForbidden, errors.Is(failure, upstream.ErrForbidden) && !u.PerUser(): // a credential's condition counts only 401
 		return credential.Call{Outcome: credential.CallFailed, Err: errRefusesGateway(u, http.StatusForbidden)}, true
 	case errors.Is(failure, pipeline.ErrCredentialRefused):
 		stopsEveryCaller := !u.DistinguishesCallers() && !presented.Applies(u, req.Caller)
@@ -158,13 +158,13 @@ type failedAnswer struct {
 // answerBehind returns the answer that has caused a failure. It may belong to a handshake for which the request has only waited.
 func answerBehind(req *pipeline.Request, out *pipeline.Outcome, failure error) failedAnswer {
 	answer := failedAnswer{method: req.Method(), status: out.UpstreamStatus}
-	if status, ok := errors.AsType[backend.StatusError](failure); ok {
+	if status, ok := errors.AsType[upstream.StatusError](failure); ok {
 		answer.status = int(status)
 	}
 	if reply, ok := errors.AsType[*pipeline.ReplyError](failure); ok {
 		answer.code = reply.Code
 	}
-	if code, ok := errors.AsType[backend.InitializeError](failure); ok {
+	if code, ok := errors.AsType[upstream.InitializeError](failure); ok {
 		answer.method, answer.code = "initialize", int(code)
 	}
 	return answer

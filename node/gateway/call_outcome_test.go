@@ -11,8 +11,8 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/credential"
-	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
+	"github.com/sallyport-gateway/sallyport/node/gateway/upstream"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -38,7 +38,7 @@ func TestHTTPErrorsCountAgainstUpstreamHealthUnlessTheyMayBeSpecificToOneUser(t 
 			Message:  &mcp.Message{Kind: mcp.Request, Method: "tools/call"},
 		}
 		resp := &http.Response{StatusCode: c.status, Body: http.NoBody}
-		failure := &pipeline.Error{Status: pipeline.UpstreamError, Err: backend.CheckResponse(resp)}
+		failure := &pipeline.Error{Status: pipeline.UpstreamError, Err: upstream.CheckResponse(resp)}
 		observer.observe(req, &pipeline.Outcome{IsUse: true}, failure)
 		if !slices.Equal(got, c.want) {
 			t.Errorf("status %d with eachUser %t has the outcomes %v, want %v", c.status, c.eachUser, got, c.want)

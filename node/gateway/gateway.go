@@ -4,8 +4,8 @@
 //	aggregate   routes a request at /mcp to its upstream, or answers it with a fan-out
 //	proxy       serves one upstream, with the three packages below
 //	permit      applies limits and policies, writes the audit record, and yields the credential
-//	backend     sends the request
-//	ledger      records the sessions that backend opens, so that they follow their clients to any node
+//	upstream    sends the request
+//	ledger      records the sessions that package upstream opens, so that they follow their clients to any node
 //	filter      decides what the client sees of the response
 //	repair      puts list entries and tool results into a form that the client can read
 //	catalog     records who has been sent which list, and content holds those lists
@@ -39,7 +39,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/credential/assertion"
 	"github.com/sallyport-gateway/sallyport/node/credential/presented"
 	"github.com/sallyport-gateway/sallyport/node/gateway/aggregate"
-	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
 	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
 	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
 	"github.com/sallyport-gateway/sallyport/node/gateway/check"
@@ -51,6 +50,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/gateway/proxy"
+	"github.com/sallyport-gateway/sallyport/node/gateway/upstream"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/identity/access"
 	"github.com/sallyport-gateway/sallyport/node/policy/callmark"
@@ -69,7 +69,7 @@ type Authenticator interface {
 // Observer measures the requests from clients and those to upstreams.
 type Observer interface {
 	StartServerSpan(ctx context.Context, o telemetry.Operation, parent, ambient string) (context.Context, *telemetry.Span)
-	backend.Observer
+	upstream.Observer
 }
 
 // Config holds the dependencies of a Gateway. All are required unless noted.
@@ -102,7 +102,7 @@ type Config struct {
 	Presented     *presented.Cache
 	// ConnectURL returns the page on which a caller's user connects an upstream, or "" if the cluster has no public URL.
 	ConnectURL func(upstream string, caller identity.Caller, ask credential.Question) string
-	Transport  backend.Transport
+	Transport  upstream.Transport
 	Keyring    pipeline.Keyring
 	Tools      filter.ToolReporter
 
@@ -131,7 +131,7 @@ type Gateway struct {
 	authority *permit.Authority
 	limiter   *limit.Limiter
 	catalog   *catalog.Catalog
-	backend   *backend.Client
+	backend   *upstream.Client
 	proxy     *proxy.Proxy
 	aggregate *aggregate.Aggregate
 }
@@ -152,7 +152,7 @@ func New(cfg Config) *Gateway {
 		limiter: limit.New(cfg.Budget),
 		catalog: catalog.New(),
 	}
-	g.backend = backend.New(cfg.Transport, cfg.Observer, retries, cfg.Ledger, g.findInputWait, cfg.Version)
+	g.backend = upstream.New(cfg.Transport, cfg.Observer, retries, cfg.Ledger, g.findInputWait, cfg.Version)
 	others := downstream.OtherNodes{Cancel: g.cancelElsewhere, ShareSubscription: g.shareSubscription}
 	g.sessions = downstream.NewSessions(cfg.State, g.sealer, cfg.Monitor, g.backend, cfg.Ledger, others)
 	g.streams = downstream.NewStreams(cfg.State, g.sealer, cfg.CatchUp)

@@ -11,8 +11,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/testing/memnet"
-	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
 	"github.com/sallyport-gateway/sallyport/node/gateway/session"
+	"github.com/sallyport-gateway/sallyport/node/gateway/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
@@ -144,7 +144,7 @@ func TestTimeAtAFormDoesNotCountAgainstTheTimeout(t *testing.T) {
 		},
 		"the server keeps asking": func(t *testing.T, f *formCall) {
 			const atEachForm = session.InputTimeout - time.Minute
-			for range backend.MaxInputRequests * session.InputTimeout / atEachForm {
+			for range upstream.MaxInputRequests * session.InputTimeout / atEachForm {
 				f.showForm()
 				time.Sleep(atEachForm)
 				f.submitForm()

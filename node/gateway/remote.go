@@ -18,12 +18,12 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/mcp/move"
 	"github.com/sallyport-gateway/sallyport/internal/oauthmeta"
-	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
 	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
 	"github.com/sallyport-gateway/sallyport/node/gateway/downstream"
 	"github.com/sallyport-gateway/sallyport/node/gateway/limit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/gateway/session"
+	"github.com/sallyport-gateway/sallyport/node/gateway/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
@@ -116,7 +116,7 @@ func (g *Gateway) InputWait(clientSession string, callBegan time.Time) (until ti
 	return g.backend.InputWait(clientSession, callBegan)
 }
 
-// findInputWait implements backend.FindInputWait.
+// findInputWait implements upstream.FindInputWait.
 func (g *Gateway) findInputWait(ctx context.Context, req *pipeline.Request, callBegan time.Time) (until time.Time) {
 	if !g.admitBroadcast(req, "waiting") {
 		return time.Time{}
@@ -211,7 +211,7 @@ func wasRefusedUnsent(resp *http.Response) bool {
 	if resp.StatusCode/100 != 4 && resp.StatusCode != http.StatusServiceUnavailable {
 		return resp.Header.Get(move.HeaderNotServed) != ""
 	}
-	start, err := backend.Peek(resp, maxProblem)
+	start, err := upstream.Peek(resp, maxProblem)
 	return err == nil && !bytes.Contains(start, []byte(mcp.MayHaveRun)) // a node of 0.4.0 also ends running calls with these statuses
 }
 

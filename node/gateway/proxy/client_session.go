@@ -9,9 +9,9 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/buffer"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
-	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
 	"github.com/sallyport-gateway/sallyport/node/gateway/check"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
+	"github.com/sallyport-gateway/sallyport/node/gateway/upstream"
 )
 
 // This file sends the messages that the gateway itself makes in a session that a client has opened at the upstream.
@@ -44,28 +44,28 @@ func (p permitted) post(ctx context.Context, req *pipeline.Request, body []byte)
 	if err != nil {
 		return err
 	}
-	defer backend.Discard(resp)
-	return backend.CheckResponse(resp)
+	defer upstream.Discard(resp)
+	return upstream.CheckResponse(resp)
 }
 
 // replaceSession makes the client's further requests use a session that the gateway opens. previous is an earlier replacement, or nil.
 // It closes the client's streams of the lost session, which the upstream may keep open, and reports whether there were any.
-func (p permitted) replaceSession(req *pipeline.Request, previous *backend.Session) (hadStream bool) {
+func (p permitted) replaceSession(req *pipeline.Request, previous *upstream.Session) (hadStream bool) {
 	p.backend.UntrackSession(req)
 	p.backend.Replace(req.Client.SessionName, previous)
 	return p.streams.close(req.Client.SessionName, previous)
 }
 
-func (p permitted) ownRequest(req *pipeline.Request, replacement *backend.Session, method string, body []byte) backend.Request {
+func (p permitted) ownRequest(req *pipeline.Request, replacement *upstream.Session, method string, body []byte) upstream.Request {
 	header := http.Header{}
 	p.fillHeader(header, req)
 	header["Content-Type"], header["Accept"] = contentJSON, acceptBoth
-	out := backend.Request{HTTPMethod: http.MethodPost, Method: method, Header: header, Body: buffer.Whole(body)}
+	out := upstream.Request{HTTPMethod: http.MethodPost, Method: method, Header: header, Body: buffer.Whole(body)}
 	return p.inSession(out, req, replacement)
 }
 
 // inSession returns out as a request in the client's upstream session, if it has one, or in that session's replacement.
-func (p permitted) inSession(out backend.Request, req *pipeline.Request, replacement *backend.Session) backend.Request {
+func (p permitted) inSession(out upstream.Request, req *pipeline.Request, replacement *upstream.Session) upstream.Request {
 	if replacement != nil {
 		return replacement.Bind(out)
 	}

@@ -9,8 +9,8 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/internal/task"
-	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
+	"github.com/sallyport-gateway/sallyport/node/gateway/upstream"
 	"github.com/sallyport-gateway/sallyport/node/identity/access"
 )
 
@@ -30,7 +30,7 @@ type FindCall func(context.Context, *pipeline.Request) (isRunning, isKnown bool)
 // the session, that happens at once. If the key was replaced, it happens after the session's running calls, because many servers send a
 // call's questions on this stream. The guard ends the stream for all other reasons, such as a revocation.
 type clientStream struct {
-	backend.Stream
+	upstream.Stream
 	from       permitted
 	guard      *access.Guard
 	isOutdated atomic.Bool // the guard has noticed that the key was replaced
@@ -38,7 +38,7 @@ type clientStream struct {
 	hadCall func() bool
 }
 
-func (p permitted) newClientStream(ctx context.Context, in backend.Stream, guard *access.Guard) *clientStream {
+func (p permitted) newClientStream(ctx context.Context, in upstream.Stream, guard *access.Guard) *clientStream {
 	s := &clientStream{Stream: in, from: p, guard: guard}
 	s.hadCall = sync.OnceValue(func() bool {
 		isRunning, _ := p.findCall(ctx, p.permit.Request())
@@ -54,8 +54,8 @@ func (p permitted) newClientStream(ctx context.Context, in backend.Stream, guard
 	return s
 }
 
-// Next implements backend.Stream. Without a running call, no message passes after the key was replaced.
-func (s *clientStream) Next() (backend.Event, error) {
+// Next implements upstream.Stream. Without a running call, no message passes after the key was replaced.
+func (s *clientStream) Next() (upstream.Event, error) {
 	e, err := s.Stream.Next()
 	if err == nil {
 		_, err = s.guard.Check()
@@ -110,7 +110,7 @@ func (all *clientStreams) of(clientSession string) []*clientStream {
 }
 
 // close closes a client's streams of a replacement, or of its own session if lost is nil. It reports whether there were any.
-func (all *clientStreams) close(clientSession string, lost *backend.Session) (hadStream bool) {
+func (all *clientStreams) close(clientSession string, lost *upstream.Session) (hadStream bool) {
 	for _, s := range all.of(clientSession) {
 		if s.from.replacement == lost {
 			s.guard.End(access.ErrSessionReplaced)

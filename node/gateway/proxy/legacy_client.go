@@ -8,11 +8,11 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
-	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
 	"github.com/sallyport-gateway/sallyport/node/gateway/filter"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/gateway/repair"
 	"github.com/sallyport-gateway/sallyport/node/gateway/session"
+	"github.com/sallyport-gateway/sallyport/node/gateway/upstream"
 )
 
 // This file serves session-based (legacy) clients whose session the gateway keeps itself, because the upstream is stateless or the client
@@ -46,7 +46,7 @@ func (p permitted) legacyToModern(ctx context.Context, req *pipeline.Request, ou
 		p.learnTool(ctx, req)
 	}
 	f.FromModern, params = true, params.Set("task", nil) // tasks are not translated between the eras
-	for range backend.MaxInputRequests {
+	for range upstream.MaxInputRequests {
 		inputRequired, err := p.callModern(ctx, req, params, &f, out)
 		if inputRequired == nil || err != nil {
 			return err
@@ -74,19 +74,19 @@ func (p permitted) callModern(
 ) (inputRequired mcp.Object, err error) {
 	id, envelope := mcp.Quote(rand.Text()), req.Envelope()
 	envelope.LogLevel = req.SessionState.Level()
-	call := backend.ModernRequest(envelope, id, req.Message.Method, params)
+	call := upstream.ModernRequest(envelope, id, req.Message.Method, params)
 	call.IsCall = true
 	p.setParamHeaders(call.Header, req)
 	resp, err := p.backend.Do(ctx, p.permit, call)
 	if err != nil {
 		return nil, err
 	}
-	defer backend.Discard(resp)
-	in, err := backend.NewStream(resp)
+	defer upstream.Discard(resp)
+	in, err := upstream.NewStream(resp)
 	if err != nil {
 		return nil, err
 	}
-	err = deliver(source{Stream: in, awaited: id}, f, out, func(_ backend.Event, m *mcp.Message) (done bool, err error) {
+	err = deliver(source{Stream: in, awaited: id}, f, out, func(_ upstream.Event, m *mcp.Message) (done bool, err error) {
 		switch {
 		case m == nil:
 		case m.Kind == mcp.Response:
@@ -125,7 +125,7 @@ func replyToLegacy(m *mcp.Message, req *pipeline.Request, f *filter.Filter, out 
 func collectInput(ctx context.Context, req *pipeline.Request, inputRequests jsontext.Value, out *pipeline.Response) (mcp.Object, error) {
 	requests, err := mcp.ParseObject(inputRequests)
 	isMalformed := err != nil && inputRequests != nil
-	if isMalformed || len(requests) > backend.MaxInputRequests || (len(requests) > 0 && req.Client.AcceptsOnlyJSON) {
+	if isMalformed || len(requests) > upstream.MaxInputRequests || (len(requests) > 0 && req.Client.AcceptsOnlyJSON) {
 		return nil, errCannotAsk
 	}
 	methods, pending := make([]string, len(requests)), make([]<-chan *mcp.Message, len(requests))
@@ -174,17 +174,17 @@ func (p permitted) legacyToLegacy(ctx context.Context, req *pipeline.Request, ou
 		}
 		return params, nil
 	}
-	return p.backend.Call(ctx, p.permit, req.SessionState.Level, "", buildParams, func(x *backend.Exchange) error {
+	return p.backend.Call(ctx, p.permit, req.SessionState.Level, "", buildParams, func(x *upstream.Exchange) error {
 		return p.deliverToLegacy(x, req, &f, out)
 	})
 }
 
 // deliverToLegacy passes the upstream's messages for a call to a session-based client, and ends x.
-func (p permitted) deliverToLegacy(x *backend.Exchange, req *pipeline.Request, f *filter.Filter, out *pipeline.Response) error {
+func (p permitted) deliverToLegacy(x *upstream.Exchange, req *pipeline.Request, f *filter.Filter, out *pipeline.Response) error {
 	defer x.End()
 	f.Session = x.Session
 	clientToken := req.Message.Meta.ProgressToken
-	return deliver(sourceOf(x), f, out, func(e backend.Event, m *mcp.Message) (done bool, err error) {
+	return deliver(sourceOf(x), f, out, func(e upstream.Event, m *mcp.Message) (done bool, err error) {
 		switch {
 		case m == nil, m.Method == "notifications/tasks/status": // it has the upstream's task id, and clients poll for the status
 		case m.Kind == mcp.Response:

@@ -10,11 +10,11 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
-	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
 	"github.com/sallyport-gateway/sallyport/node/gateway/downstream"
 	"github.com/sallyport-gateway/sallyport/node/gateway/filter"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/gateway/prefix"
+	"github.com/sallyport-gateway/sallyport/node/gateway/upstream"
 )
 
 // upstreamInput is the key in inputRequests and inputResponses under which a session-based upstream's request is passed to a stateless
@@ -56,7 +56,7 @@ func (p permitted) modernToLegacy(ctx context.Context, req *pipeline.Request, ou
 		}
 		return params.Set("cursor", mcp.Quote(cursor)), nil
 	}
-	return p.backend.Call(ctx, p.permit, logLevel, cursor, buildParams, func(x *backend.Exchange) error {
+	return p.backend.Call(ctx, p.permit, logLevel, cursor, buildParams, func(x *upstream.Exchange) error {
 		return p.deliverToModern(x, req, &f, out)
 	})
 }
@@ -88,7 +88,7 @@ func (p permitted) listenInSession(ctx context.Context, req *pipeline.Request, f
 
 // relaySubscription passes a session's notifications on until the subscription ends, and releases the session.
 func (p permitted) relaySubscription(
-	ctx context.Context, s *backend.Session, req *pipeline.Request, f *filter.Filter, out *pipeline.Response,
+	ctx context.Context, s *upstream.Session, req *pipeline.Request, f *filter.Filter, out *pipeline.Response,
 ) error {
 	defer s.Release()
 	// A subscription on behalf of a client with a session feeds that client's GET stream, which can also carry requests and log messages.
@@ -116,8 +116,8 @@ func (p permitted) relaySubscription(
 }
 
 // relayOutsideCall returns the relay for the messages of a subscription.
-func relayOutsideCall(s *backend.Session, state pipeline.SessionState, req *pipeline.Request, out *pipeline.Response) relay {
-	return func(e backend.Event, m *mcp.Message) (done bool, err error) {
+func relayOutsideCall(s *upstream.Session, state pipeline.SessionState, req *pipeline.Request, out *pipeline.Response) relay {
+	return func(e upstream.Event, m *mcp.Message) (done bool, err error) {
 		switch {
 		case m == nil:
 		case m.Kind == mcp.Request:
@@ -133,9 +133,9 @@ func relayOutsideCall(s *backend.Session, state pipeline.SessionState, req *pipe
 
 // deliverToModern translates the upstream's messages for a call and passes them to a stateless client. It ends x, or suspends x if the
 // upstream asks for input.
-func (p permitted) deliverToModern(x *backend.Exchange, req *pipeline.Request, f *filter.Filter, out *pipeline.Response) error {
+func (p permitted) deliverToModern(x *upstream.Exchange, req *pipeline.Request, f *filter.Filter, out *pipeline.Response) error {
 	var question *mcp.Message
-	err := deliver(sourceOf(x), f, out, func(_ backend.Event, m *mcp.Message) (done bool, err error) {
+	err := deliver(sourceOf(x), f, out, func(_ upstream.Event, m *mcp.Message) (done bool, err error) {
 		switch {
 		case m == nil:
 		case m.Kind == mcp.Response:
@@ -176,7 +176,7 @@ func replyToModern(m *mcp.Message, req *pipeline.Request, f *filter.Filter, out 
 		return mcp.ErrReply
 	}
 	if e.Code == mcp.CodeElicitationNeeded && mcp.MayAskForInput(req.Message.Method) && req.AcceptsURLElicitation() {
-		if requests := mcp.ElicitationsAsInput(e.Data, upstreamInput); len(requests) > 0 && len(requests) <= backend.MaxInputRequests {
+		if requests := mcp.ElicitationsAsInput(e.Data, upstreamInput); len(requests) > 0 && len(requests) <= upstream.MaxInputRequests {
 			out.Outcome.Status = pipeline.InputRequired
 			return out.Reply(http.StatusOK, mcp.ResultBody(id, mcp.InputRequired(requests).JSON()))
 		}
@@ -188,7 +188,7 @@ func replyToModern(m *mcp.Message, req *pipeline.Request, f *filter.Filter, out 
 
 // suspend sends the upstream's request for input to the client as an input_required result. The call x keeps waiting on this node until the
 // client repeats its request with the answer. If suspend cannot store x, it ends x.
-func (p permitted) suspend(x *backend.Exchange, question *mcp.Message, req *pipeline.Request, out *pipeline.Response) error {
+func (p permitted) suspend(x *upstream.Exchange, question *mcp.Message, req *pipeline.Request, out *pipeline.Response) error {
 	at := pipeline.Location{Node: req.Node.ID, Key: rand.Text()}
 	state, err := p.filters.Sealer.SealLocation(req, at)
 	if err == nil {

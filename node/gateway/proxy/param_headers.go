@@ -8,8 +8,8 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
-	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
+	"github.com/sallyport-gateway/sallyport/node/gateway/upstream"
 )
 
 // In MCP 2026-07-28, a tool's definition can require a call to repeat some arguments in Mcp-Param headers. Policies read the body, while an
@@ -72,7 +72,7 @@ func (p permitted) learnTool(ctx context.Context, req *pipeline.Request) {
 		if cursor != "" {
 			params = params.Set("cursor", mcp.Quote(cursor))
 		}
-		m, _, err := p.backend.Ask(ctx, p.permit, id, backend.ModernRequest(req.Envelope(), id, "tools/list", params))
+		m, _, err := p.backend.Ask(ctx, p.permit, id, upstream.ModernRequest(req.Envelope(), id, "tools/list", params))
 		if err != nil {
 			return
 		}

@@ -12,12 +12,12 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/buffer"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/task"
-	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
 	"github.com/sallyport-gateway/sallyport/node/gateway/check"
 	"github.com/sallyport-gateway/sallyport/node/gateway/downstream"
 	"github.com/sallyport-gateway/sallyport/node/gateway/filter"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
+	"github.com/sallyport-gateway/sallyport/node/gateway/upstream"
 	"github.com/sallyport-gateway/sallyport/node/identity/access"
 	"github.com/sallyport-gateway/sallyport/node/policy/redaction"
 )
@@ -30,7 +30,7 @@ var acceptBoth = []string{"application/json, text/event-stream"}
 
 // passThrough forwards a request without translation, when client and upstream are both stateless or both session-based.
 func (p permitted) passThrough(ctx context.Context, req *pipeline.Request, out *pipeline.Response) error {
-	if req.Is("subscriptions/listen") && backend.CanShare(req.Message) {
+	if req.Is("subscriptions/listen") && upstream.CanShare(req.Message) {
 		in, leave := p.backend.ListenShared(ctx, p.permit, req.Message)
 		defer leave()
 		return p.passEvents(ctx, in, req, out)
@@ -60,17 +60,17 @@ func (p permitted) passThrough(ctx context.Context, req *pipeline.Request, out *
 		return err
 	}
 	p.replacement = replacement
-	defer backend.Discard(resp)
+	defer upstream.Discard(resp)
 	if req.Is("initialize") && resp.StatusCode != http.StatusOK {
 		p.backend.ForgetEras(req)
 	}
-	if err := backend.CheckResponse(resp); err != nil {
+	if err := upstream.CheckResponse(resp); err != nil {
 		return err
 	}
 	if id := resp.Header.Get(mcp.HeaderSession); id != "" && req.Is("initialize") {
 		mark := p.permit.Mark()
 		session := pipeline.Session{
-			UpstreamID: id, Cookies: backend.CookiesOf(resp.Header), Version: req.Message.Version, Index: mark.Index, Generation: mark.Generation,
+			UpstreamID: id, Cookies: upstream.CookiesOf(resp.Header), Version: req.Message.Version, Index: mark.Index, Generation: mark.Generation,
 		}
 		sealed, err := p.filters.Sealer.SealSession(req, p.filters.State.Read(), session)
 		if err != nil {
@@ -84,7 +84,7 @@ func (p permitted) passThrough(ctx context.Context, req *pipeline.Request, out *
 		return p.backend.ExplainRefusal(ctx, p.permit, p.passResponse(ctx, resp, req, out))
 	case req.WantsResponse():
 		return p.passResponse(ctx, resp, req, out)
-	case req.HTTPMethod == http.MethodGet && backend.IsEventStream(resp):
+	case req.HTTPMethod == http.MethodGet && upstream.IsEventStream(resp):
 		return p.passSessionStream(ctx, resp, req, resumed, out)
 	}
 	return p.passStatus(resp.StatusCode, req, out)
@@ -113,7 +113,7 @@ func (p permitted) upstreamBody(req *pipeline.Request) (buffer.Spliced, error) {
 // It also returns that replacement, or nil.
 func (p permitted) sendInClientSession(
 	ctx context.Context, req *pipeline.Request, body buffer.Spliced, lastEvent string,
-) (*http.Response, *backend.Session, error) {
+) (*http.Response, *upstream.Session, error) {
 	for isRetry := false; ; isRetry = true {
 		replacement, err := p.backend.Replacement(ctx, p.permit)
 		if err == nil && (replacement != nil || req.Modern) {
@@ -127,7 +127,7 @@ func (p permitted) sendInClientSession(
 		if lastEvent != "" {
 			header.Set(mcp.HeaderLastEvent, lastEvent)
 		}
-		out := backend.Request{HTTPMethod: req.HTTPMethod, Method: req.Method(), Header: header, Body: body, IsCall: true}
+		out := upstream.Request{HTTPMethod: req.HTTPMethod, Method: req.Method(), Header: header, Body: body, IsCall: true}
 		if req.WantsResponse() {
 			out.ID = req.IDs().Upstream
 		}
@@ -144,10 +144,10 @@ func (p permitted) sendInClientSession(
 		if req.Message != nil {
 			id = req.IDs().Upstream
 		}
-		ping := func(id jsontext.Value) backend.Request {
+		ping := func(id jsontext.Value) upstream.Request {
 			return p.ownRequest(req, replacement, "ping", mcp.RequestBody(id, "ping", nil))
 		}
-		isRefused := backend.RefusesSession(resp)
+		isRefused := upstream.RefusesSession(resp)
 		gone, mayHaveRun := p.backend.IsSessionGone(ctx, p.permit, resp, id, ping)
 		if !gone {
 			return resp, replacement, nil
@@ -168,7 +168,7 @@ func (p permitted) sendInClientSession(
 			resp.StatusCode = http.StatusMethodNotAllowed
 			return resp, replacement, nil
 		}
-		backend.Discard(resp)
+		upstream.Discard(resp)
 		hadStream := p.replaceSession(req, replacement)
 		if hadStream && req.Is("tools/call") && mcp.AcceptsAnyRequest(req.Capabilities()) {
 			p.streams.awaitReturn(ctx, req.Client.SessionName)
@@ -220,13 +220,13 @@ func (p permitted) passResponse(ctx context.Context, resp *http.Response, req *p
 		p.accepting.Wait(req.Client.SessionName)
 		return p.copyReply(resp, f, req, out)
 	}
-	in, err := backend.NewStream(resp)
+	in, err := upstream.NewStream(resp)
 	if err != nil {
 		return err
 	}
 	if mcp.MediaType(resp.Header) == "text/event-stream" {
 		if resp.StatusCode != http.StatusOK {
-			return backend.Unreadable(resp, nil)
+			return upstream.Unreadable(resp, nil)
 		}
 		if err := out.Open(); err != nil {
 			return err
@@ -237,7 +237,7 @@ func (p permitted) passResponse(ctx context.Context, resp *http.Response, req *p
 
 // passEvents filters an upstream's messages and sends them to the client without translation. If req is a JSON-RPC request, it stops after
 // the response.
-func (p permitted) passEvents(ctx context.Context, in backend.Stream, req *pipeline.Request, out *pipeline.Response) error {
+func (p permitted) passEvents(ctx context.Context, in upstream.Stream, req *pipeline.Request, out *pipeline.Response) error {
 	f := p.filters.For(req, &out.Outcome, p.permit)
 	f.FromModern = req.Modern
 	if p.replacement != nil {
@@ -250,7 +250,7 @@ func (p permitted) passEvents(ctx context.Context, in backend.Stream, req *pipel
 	if !req.Modern {
 		from.respond = func(body []byte) error { return p.post(ctx, req, body) }
 	}
-	err := deliver(from, &f, out, func(e backend.Event, m *mcp.Message) (done bool, err error) {
+	err := deliver(from, &f, out, func(e upstream.Event, m *mcp.Message) (done bool, err error) {
 		if m != nil && from.isLongLived && req.Session.IsAtUpstream() {
 			p.backend.NoteStreamMessage(req, m)
 		}
@@ -262,7 +262,7 @@ func (p permitted) passEvents(ctx context.Context, in backend.Stream, req *pipel
 		case m.Kind == mcp.Request && req.Modern, e.HTTPStatus != 0:
 			return false, nil // a stateless client cannot receive requests, and a JSON body can only be the response
 		case m.Kind == mcp.Request && req.Client.AcceptsOnlyJSON:
-			return false, from.respond(backend.Refusal(m))
+			return false, from.respond(upstream.Refusal(m))
 		case m.Kind == mcp.Notification:
 			e.Data, err = f.TaskNotification(m, e.Data)
 			if e.Data == nil {
@@ -305,7 +305,7 @@ func (p permitted) passSessionStream(ctx context.Context, resp *http.Response, r
 		}
 		permit.RecordResumed(answers, &out.Outcome)
 	}
-	in, err := backend.NewStream(resp)
+	in, err := upstream.NewStream(resp)
 	if err == nil && resumed.Method == "" && req.Session.IsAtUpstream() {
 		stream := p.newClientStream(ctx, in, out.Guard)
 		defer p.streams.add(req.Client.SessionName, stream)()
@@ -343,7 +343,7 @@ func (p permitted) passStatus(status int, req *pipeline.Request, out *pipeline.R
 	case status == http.StatusBadRequest:
 		return pipeline.Problem(status, "upstream_refused", "the server refused the message")
 	case status >= http.StatusMultipleChoices, req.HTTPMethod == http.MethodGet:
-		return backend.StatusError(status)
+		return upstream.StatusError(status)
 	case req.HTTPMethod != http.MethodDelete:
 		return out.Accept()
 	case req.Session.IsAtUpstream():
@@ -357,7 +357,7 @@ func (p permitted) passStatus(status int, req *pipeline.Request, out *pipeline.R
 // take this path.
 type copier struct {
 	filter filter.Filter
-	from   backend.StallReader
+	from   upstream.StallReader
 	reply  mcp.ReplyCopier
 	to     pipeline.BodyWriter
 	chunk  [pipeline.BodyChunk]byte
@@ -368,7 +368,7 @@ func (p *Proxy) copyReply(resp *http.Response, f filter.Filter, req *pipeline.Re
 	c.filter = f
 	c.from.Reset(resp.Body)
 	c.to.Reset(out, http.StatusOK)
-	backend.StreamTo(resp, &c.to)
+	upstream.StreamTo(resp, &c.to)
 	c.filter.StartCopy(&c.reply, &c.to)
 	_, err := io.CopyBuffer(&c.reply, &c.from, c.chunk[:])
 	if err == nil {

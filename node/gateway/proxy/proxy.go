@@ -16,13 +16,13 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/turn"
 	"github.com/sallyport-gateway/sallyport/node/credential"
-	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
 	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
 	"github.com/sallyport-gateway/sallyport/node/gateway/content"
 	"github.com/sallyport-gateway/sallyport/node/gateway/downstream"
 	"github.com/sallyport-gateway/sallyport/node/gateway/filter"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
+	"github.com/sallyport-gateway/sallyport/node/gateway/upstream"
 	"github.com/sallyport-gateway/sallyport/node/identity/access"
 )
 
@@ -41,7 +41,7 @@ type Catalog interface {
 // Proxy is the pipeline.Handler for the upstreams whose credentials this node may open.
 type Proxy struct {
 	authority *permit.Authority
-	backend   *backend.Client
+	backend   *upstream.Client
 	filters   *filter.Config
 	sessions  *downstream.Sessions
 	catalog   Catalog
@@ -55,7 +55,7 @@ type Proxy struct {
 
 // New returns a Proxy.
 func New(
-	authority *permit.Authority, client *backend.Client, filters *filter.Config, sessions *downstream.Sessions, tools Catalog, find FindCall,
+	authority *permit.Authority, client *upstream.Client, filters *filter.Config, sessions *downstream.Sessions, tools Catalog, find FindCall,
 ) *Proxy {
 	p := &Proxy{authority: authority, backend: client, filters: filters, sessions: sessions, catalog: tools, findCall: find}
 	p.copiers.New = func() any { return new(copier) }
@@ -129,7 +129,7 @@ func (p *Proxy) Handle(ctx context.Context, req *pipeline.Request, out *pipeline
 // markShared decides whether a request runs in a list session. A client's own session begins with its first call or subscription, and
 // answers its lists from then on.
 func (p *Proxy) markShared(req *pipeline.Request) *pipeline.Request {
-	isWatcher := req.Watch != nil && (catalog.IsCacheable(req) || (req.Is("subscriptions/listen") && backend.CanShare(req.Message)))
+	isWatcher := req.Watch != nil && (catalog.IsCacheable(req) || (req.Is("subscriptions/listen") && upstream.CanShare(req.Message)))
 	if !isWatcher && (!req.IsForAggregate() || !catalog.IsCacheable(req) || p.backend.HasOwnSession(req)) {
 		return req
 	}
@@ -241,7 +241,7 @@ type permitted struct {
 	*Proxy
 	permit *permit.Permit
 	// replacement is the pooled session in which a passed-through request was sent, if the upstream has lost the client's own.
-	replacement *backend.Session
+	replacement *upstream.Session
 }
 
 // Handle implements pipeline.Handler. It chooses a translation according to the kinds of MCP that the client and the upstream speak.
@@ -293,11 +293,11 @@ func (p *Proxy) MayRead(req *pipeline.Request, uri string) bool {
 
 // relay passes one filtered message on to the client. m is nil for a server-sent event without a message, such as one that only sets an
 // event id.
-type relay func(e backend.Event, m *mcp.Message) (done bool, err error)
+type relay func(e upstream.Event, m *mcp.Message) (done bool, err error)
 
 // source is a stream of an upstream's messages.
 type source struct {
-	backend.Stream
+	upstream.Stream
 	// awaited is the id, as the upstream knows it, of the request whose response the stream may carry. It is nil if there is none.
 	awaited jsontext.Value
 	// respond sends the response to one of the upstream's requests. It is nil if the upstream is stateless.
@@ -306,7 +306,7 @@ type source struct {
 	isLongLived bool
 }
 
-func sourceOf(x *backend.Exchange) source {
+func sourceOf(x *upstream.Exchange) source {
 	return source{Stream: x, awaited: x.ID, respond: x.Respond}
 }
 
@@ -341,7 +341,7 @@ func deliver(in source, f *filter.Filter, out *pipeline.Response, next relay) er
 			return fmt.Errorf("%w: %w", mcp.ErrReply, err)
 		case err != nil || !e.IsMessage():
 			message, e.Type = filter.Message{}, ""
-		case message.Parsed.Kind == mcp.Response && (in.awaited == nil || !backend.IsReply(message.Parsed, in.awaited)):
+		case message.Parsed.Kind == mcp.Response && (in.awaited == nil || !upstream.IsReply(message.Parsed, in.awaited)):
 			continue
 		default:
 			message, err = f.Message(message, e.OutOfBand)

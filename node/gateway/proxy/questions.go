@@ -8,9 +8,9 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/task"
-	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/gateway/session"
+	"github.com/sallyport-gateway/sallyport/node/gateway/upstream"
 )
 
 // This file passes an upstream's requests, such as elicitations, to a client whose session the gateway keeps.
@@ -38,7 +38,7 @@ func ask(req *pipeline.Request, state pipeline.SessionState, method string, para
 
 // relayRequest passes a session-based upstream's request, such as an elicitation, to the client. It sends the client's response back in the
 // background.
-func (p permitted) relayRequest(x *backend.Exchange, m *mcp.Message, req *pipeline.Request, out *pipeline.Response) error {
+func (p permitted) relayRequest(x *upstream.Exchange, m *mcp.Message, req *pipeline.Request, out *pipeline.Response) error {
 	if !mcp.AcceptsRequest(req.Capabilities(), m.Method, m.Params()) {
 		x.Session.Decline(x.Context(), p.permit, m)
 		return nil
@@ -68,7 +68,7 @@ func (p permitted) relayRequest(x *backend.Exchange, m *mcp.Message, req *pipeli
 }
 
 // askOutsideCall passes a request that the upstream sent on its session's GET stream to the client.
-func askOutsideCall(s *backend.Session, state pipeline.SessionState, m *mcp.Message, req *pipeline.Request, out *pipeline.Response) error {
+func askOutsideCall(s *upstream.Session, state pipeline.SessionState, m *mcp.Message, req *pipeline.Request, out *pipeline.Response) error {
 	asked, err := ask(req, state, m.Method, m.Params(), out)
 	if err == nil {
 		s.AwaitResponse(mcp.RequestIDs{Upstream: m.ID, Client: asked.id}, asked.response, asked.forget)
@@ -77,7 +77,7 @@ func askOutsideCall(s *backend.Session, state pipeline.SessionState, m *mcp.Mess
 }
 
 // relayCancellation tells the client, under the id that it knows, that the upstream has cancelled one of its own requests.
-func relayCancellation(questions *backend.Questions, m *mcp.Message, out *pipeline.Response) error {
+func relayCancellation(questions *upstream.Questions, m *mcp.Message, out *pipeline.Response) error {
 	id := questions.Cancel(m.CancelID)
 	if id == nil {
 		return nil
