@@ -93,7 +93,7 @@ IN_MEMORY = $(shell findmnt -bno AVAIL,OPTIONS /dev/shm 2>/dev/null | awk 'END {
 
 # Packages start in this order. Those that take longest or wait on timers come early, so that others compile meanwhile.
 PACKAGES ?= ./node/server ./cluster ./cmd/sallyport/demo ./bench ./transport ./cluster/gossip ./test/process ./cmd/sallyport/cli \
-	./node/... ./cmd/... ./raftfsm ./...
+	./node/... ./api/... ./cmd/... ./raftfsm ./...
 
 # One package more than there are cores uses the time in which tests wait. With many more, the tests' clusters lose their leaders.
 CORES   := $(shell nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)
@@ -124,7 +124,7 @@ test-long: ## Run the long simulations, exhaustive tables and slow scenarios of 
 		$(RUN_TESTS) -run '^$(LONG)$$' $$packages $(ARGS)
 
 # test-short leaves out the packages that are tested mostly with running nodes or outside services.
-NOT_SHORT := cmd/sallyport/(cli|demo)|node/(server|acme|web/adminconsole|keys/(kms|nodekey|vault))|cluster/(gossip|backup)|bench
+NOT_SHORT := cmd/sallyport/(cli|bridge|demo)|node/(server|web/adminconsole|keys/(kms|nodekey|vault))|cluster/(gossip|backup)|bench
 NOT_SHORT := $(NOT_SHORT)|cluster$$|internal/testing|test/(people|process)
 
 test-short: ## Run make test for only the core packages, which start no node
@@ -167,7 +167,7 @@ test-old-releases: build released-programs $(EARLIER:=/sallyport) ## Build every
 	EARLIER='$(abspath $(EARLIER))' $(TEST_UPGRADES) ./test/faults
 
 test-install: ## Build the program with go install from its module path
-	$(GO_TEST) -tags install -run GoInstall -count 1 -timeout 20m .
+	$(GO_TEST) -tags install -run GoInstall -count 1 -timeout 20m ./test/repo
 
 test-dist: dist build ## Install what dist built, and make a first call with the package and the image
 	$(GO_TEST) -C deploy/release -count 1 ./...
@@ -219,7 +219,7 @@ check-gofumpt:
 	@files=$$(go tool gofumpt -l .); test -z "$$files" || { echo "not formatted (go tool gofumpt -w .):"; echo "$$files"; exit 1; }
 
 check-layout:
-	go test -vet=off -run Layout -count 1 .
+	go test -vet=off -run Layout -count 1 ./test/repo
 
 check: check-format check-vet check-tidy check-static check-platforms check-modules ## Check format, vet, staticcheck, import rules and go.mod
 
@@ -235,7 +235,7 @@ check-static:
 	$(LESS_GC) go tool staticcheck -tags $(TEST_TAGS) ./...
 
 check-platforms: ## Check the program's types for each of PLATFORMS, without compiling it
-	PLATFORMS='$(PLATFORMS)' $(LESS_GC) go test -vet=off -tags platforms -run TypeCheck -count 1 .
+	PLATFORMS='$(PLATFORMS)' $(LESS_GC) go test -vet=off -tags platforms -run TypeCheck -count 1 ./test/repo
 
 check-modules:
 	staticcheck=$$(go tool -n staticcheck) && for module in $(MODULES); do \

@@ -31,26 +31,28 @@ func TestEverySettingMentionedInAnErrorOrHintExists(t *testing.T) {
 		&Cluster{}, &IdentityProvider{}, &Team{}, &Upstream{}, &Agent{}, &Role{}, &Policy{}, &Redaction{}, &Check{}, &Toolset{},
 	}
 	setting := regexp.MustCompile(`\bspec(\.[a-z][A-Za-z]*)+`)
-	node := os.DirFS("../..")
-	checked := 0
-	err := fs.WalkDir(node, ".", func(name string, _ fs.DirEntry, err error) error {
-		if err != nil || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") {
-			return err
-		}
-		source, err := fs.ReadFile(node, name)
-		var s scanner.Scanner
-		s.Init(token.NewFileSet().AddFile(name, -1, len(source)), source, nil, 0)
-		for _, kind, literal := s.Scan(); kind != token.EOF; _, kind, literal = s.Scan() {
-			for _, path := range setting.FindAllString(literal, -1) {
-				checked++
-				if !slices.ContainsFunc(resources, func(r Resource) bool { return hasField(reflect.TypeOf(r), strings.Split(path, ".")) }) {
-					t.Errorf("node/%s mentions %s, which no resource has", name, path)
+	repository := os.DirFS("../..")
+	for _, folder := range []string{"api", "node", "internal/restapi"} {
+		checked := 0
+		err := fs.WalkDir(repository, folder, func(name string, _ fs.DirEntry, err error) error {
+			if err != nil || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") {
+				return err
+			}
+			source, err := fs.ReadFile(repository, name)
+			var s scanner.Scanner
+			s.Init(token.NewFileSet().AddFile(name, -1, len(source)), source, nil, 0)
+			for _, kind, literal := s.Scan(); kind != token.EOF; _, kind, literal = s.Scan() {
+				for _, path := range setting.FindAllString(literal, -1) {
+					checked++
+					if !slices.ContainsFunc(resources, func(r Resource) bool { return hasField(reflect.TypeOf(r), strings.Split(path, ".")) }) {
+						t.Errorf("%s mentions %s, which no resource has", name, path)
+					}
 				}
 			}
+			return err
+		})
+		if err != nil || checked == 0 {
+			t.Fatalf("checked %d mentions of settings in %s, want some (error %v)", checked, folder, err)
 		}
-		return err
-	})
-	if err != nil || checked == 0 {
-		t.Fatalf("checked %d mentions of settings, want some (error %v)", checked, err)
 	}
 }

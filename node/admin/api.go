@@ -3,7 +3,6 @@
 // This package joins the API's parts. It also has the leader's jobs that need them, and the checks of backups and audit logs that the
 // command line makes without a node. Each part imports only those above it:
 //
-//	wire                  the requests and responses, which clients use too
 //	internal/route        authentication, audited writes, paging and errors
 //	internal/lookup       finding users, tokens and credentials
 //	internal/resources    the configuration and its changes

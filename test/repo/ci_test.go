@@ -1,4 +1,4 @@
-package sallyport_test
+package repo
 
 import (
 	"os"
@@ -41,7 +41,7 @@ func runCIScript(t *testing.T, args, failingTargets string) (output string, stat
 	if _, err := exec.LookPath("bash"); err != nil {
 		t.Skip(".ci/run needs bash")
 	}
-	script, err := os.ReadFile(".ci/run")
+	script, err := os.ReadFile(filepath.Join(root, ".ci/run"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,6 @@
 //go:build install
 
-package sallyport_test
+package repo
 
 import (
 	"os"
@@ -12,7 +12,7 @@ import (
 
 // The test runs `go install` with the public module path. Git is redirected from GitHub to a local copy of the repository.
 func TestGoInstallBuildsTheProgramFromItsModulePath(t *testing.T) {
-	checkout, err := filepath.Abs(".")
+	checkout, err := filepath.Abs(root)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,7 +1,4 @@
-// Package sallyport_test enforces the layout of the repository: which packages may import which, that every package has a doc comment,
-// that no package has a catch-all name such as util, that no if or switch hides an assignment to a field, and that a panic in a server
-// stops only one task instead of the process.
-package sallyport_test
+package repo
 
 import (
 	"errors"
@@ -14,7 +11,6 @@ import (
 	"os"
 	"path"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -23,175 +19,14 @@ import (
 
 const module = "github.com/sallyport-gateway/sallyport"
 
-// base lists the packages of the lowest layer. They may import only small internal packages, such as internal/format.
-var base = []string{"internal/format", "internal/pemfile", "internal/durable", "transport", "crypto", "raftfsm"}
-
-// mechanisms lists the general-purpose packages that every package may import. They may import only each other.
-var mechanisms = []string{
-	"internal/buffer", "internal/compression", "internal/health", "internal/jwks", "internal/loopback", "internal/lru",
-	"internal/oauthmeta", "internal/retry", "internal/task", "internal/turn",
-}
-
-// leaves lists the low-level packages that every package under node and cmd may import.
-var leaves = []string{
-	"node/config", "node/identity/person", "internal/mcp", "internal/textfile", "internal/yamltext", "internal/timetext", "internal/masking",
-	"internal/memlimit", "internal/headername", "internal/openapi", "internal/restapi", "internal/keyformat", "internal/textscan",
-	"internal/workloadclaim", "api/auditrecord", "api/policytext",
-}
-
-// parts lists a node's main components, which by default must not import each other. Higher packages, such as node/gateway, node/admin and
-// node/server, combine them.
-var parts = []string{
-	"node/identity", "node/policy", "node/audit", "node/credential", "node/identity/authserver", "node/web/userpages", "node/telemetry",
-}
-
-// belowParts lists the folders that each of a node's main components, such as node/policy or node/audit, may import.
-var belowParts = slices.Concat(leaves, base, []string{"cluster"})
-
-// partsAndBelow lists what higher packages such as node/gateway may import: a node's main components, and all the layers below them.
-var partsAndBelow = slices.Concat(parts, belowParts)
-
-// belowCommands lists the folders that the command line and the demo may import, in order to start nodes and call them.
-var belowCommands = with(leaves,
-	"node/server", "node/admin", "cmd/sallyport/host", "crypto", "transport", "internal/pemfile", "internal/durable")
-
-// apiParts orders the packages of the admin API. Each may import only those before it.
-var apiParts = []string{
-	"api/wire", "api/client", "node/admin/internal/route", "node/admin/internal/lookup", "node/admin/internal/resources",
-	"node/admin/internal/credentials", "node/admin/internal/operations", "node/admin/internal/tokens", "node/admin/internal/oversight",
-	"node/admin",
-}
-
-// allowed maps each folder to the other folders that its packages may import. The longest matching folder applies. A package without
-// a rule is a violation, so that adding a folder requires a deliberate entry here.
-var allowed = map[string][]string{
-	".":      nil,
-	"deploy": nil,
-
-	"internal/buffer":        nil,
-	"internal/compression":   nil,
-	"internal/durable":       nil,
-	"internal/format":        nil,
-	"internal/freeport":      nil,
-	"internal/headername":    nil,
-	"internal/health":        nil,
-	"internal/jwks":          nil,
-	"internal/loopback":      nil,
-	"internal/lru":           nil,
-	"internal/masking":       nil,
-	"internal/mcp":           nil,
-	"internal/memlimit":      nil,
-	"internal/oauthmeta":     nil,
-	"internal/pemfile":       nil,
-	"internal/retry":         nil,
-	"internal/task":          nil,
-	"internal/textfile":      nil,
-	"internal/textscan":      nil,
-	"internal/workloadclaim": nil,
-	"internal/timetext":      nil,
-	"internal/turn":          nil,
-	"internal/yamltext":      nil,
-
-	"transport": {"internal/pemfile"},
-	"crypto":    {"internal/format", "internal/durable", "internal/textfile"},
-	"raftfsm":   {"internal/format"},
-	"cluster":   base,
-
-	"internal/openapi":   {"internal/mcp", "internal/textfile"},
-	"internal/restapi":   {"internal/openapi", "internal/headername", "internal/masking", "raftfsm"},
-	"internal/keyformat": {"internal/textscan", "crypto"},
-	"internal/load":      {"internal/mcp", "crypto", "transport"},
-
-	"node/config":               {"internal/textfile", "internal/yamltext", "internal/timetext"},
-	"node/keys/vault":           {"crypto", "raftfsm", "transport", "internal/textfile"},
-	"node/keys/kms":             {"crypto", "raftfsm", "transport", "node/keys/vault"},
-	"node/keys/nodekey":         {"crypto", "internal/format", "internal/durable", "internal/textfile", "node/keys/kms"},
-	"node/keys/signing":         belowParts,
-	"node/identity/person":      {"internal/workloadclaim"},
-	"node/identity/access":      {"raftfsm"},
-	"node/server/acme":          belowParts,
-	"node/telemetry/chat":       belowParts,
-	"node/keys/clientassertion": base,
-	"node/credential/regional":  belowParts,
-	"node/web/frame":            nil,
-	"node/web/once":             {"raftfsm"},
-
-	"node/audit":               belowParts,
-	"node/identity/authserver": with(belowParts, "node/keys/signing"),
-	"node/identity":            with(belowParts, "node/keys/clientassertion"),
-	"node/policy":              belowParts,
-	"node/telemetry":           belowParts,
-	"node/credential":          with(belowParts, "node/identity/access", "node/keys/clientassertion", "node/credential/regional"),
-
-	"node/policy/approval":      with(belowParts, "node/identity", "node/audit", "node/policy", "node/telemetry/chat"),
-	"node/credential/assertion": with(belowParts, "node/identity", "node/policy/toolset", "node/keys/signing"),
-	"node/credential/presented": with(belowParts, "node/identity", "node/credential/assertion", "node/credential", "node/policy/toolset"),
-	"node/policy/callmark":      with(belowParts, "node/identity/access", "node/identity", "node/policy"),
-	"node/policy/dailycap":      with(belowParts, "node/identity"),
-	// The web pages for users may import these other components, because they are the user interface to them.
-	"node/web/userpages": with(belowParts,
-		"node/credential", "node/identity/authserver", "node/audit", "node/policy/toolset", "node/identity", "node/policy/approval",
-		"node/web/frame",
-		"node/web/once"),
-
-	"node/gateway": with(partsAndBelow,
-		"node/identity/access", "node/policy/approval", "node/credential/assertion", "node/policy/callmark", "node/policy/dailycap",
-		"node/credential/presented"),
-	"node/admin": with(partsAndBelow,
-		"node/identity/access", "node/policy/approval", "node/telemetry/chat", "node/policy/dailycap", "node/keys/signing",
-		"node/keys/vault", "node/credential/regional"),
-	"node/forward": with(belowParts, "node/admin", "node/identity/authserver", "node/web/userpages", "node/identity/scim"),
-	// The admin console may not import cluster or raftfsm, because it must read and change the state only through the admin API.
-	"node/web/adminconsole": with(leaves, "node/admin", "node/web/frame", "node/web/once", "crypto"),
-	"node/server": with(partsAndBelow,
-		"node/identity/access", "node/server/acme", "node/admin", "node/policy/approval", "node/credential/assertion", "node/policy/callmark",
-		"node/telemetry/chat", "node/policy/dailycap",
-		"node/forward", "node/gateway",
-		"node/keys/nodekey", "node/keys/vault", "node/credential/presented", "node/credential/regional", "node/web/adminconsole",
-		"node/web/once"),
-
-	"cmd/sallyport/host": with(leaves, "crypto", "transport", "internal/durable"),
-	"cmd/sallyport/demo": with(belowCommands, "internal/freeport"),
-	"cmd/sallyport/cli":  with(belowCommands, "cmd/sallyport/demo", "internal/format", "internal/load", "node/keys/kms", "node/keys/nodekey"),
-	"cmd/sallyport":      {"cmd/sallyport/cli"},
-
-	// The remaining folders are for tests and benchmarks. No rule lets product code import them.
-	"bench": {
-		"transport", "crypto", "internal/mcp", "node/server", "node/admin", "node/credential", "node/audit", "node/policy", "cluster", "raftfsm",
-		"internal",
-	},
-	"internal/testing/acmetest":    nil,
-	"internal/testing/browsertest": nil,
-	"internal/testing/manual":      nil,
-	"internal/testing/memnet":      nil,
-	"internal/testing/oauthtest":   nil,
-	"internal/testing/seedtest":    nil,
-	"internal/testing/statetest":   {"internal/testing/oauthtest", "internal/testing/storetest", "cluster/keyrings", "crypto", "raftfsm"},
-	"internal/testing/storetest":   {"raftfsm"},
-	"internal/testing/testnode":    {"internal/freeport"},
-	"internal/testing/testreport":  nil,
-	"internal/testing/turntest":    nil,
-	"internal/testing/vaulttest":   nil,
-	"internal/testing/wiretest":    nil,
-	"test/faults":                  nil,
-	"test/interop":                 nil,
-	"test/kubernetes":              nil,
-	"test/process":                 nil,
-	"test/reports":                 nil,
-	"test/marks":                   nil,
-	"test/people":                  nil,
-}
-
-// with returns a new list that has the folders in group, followed by the additional ones.
-func with(group []string, more ...string) []string {
-	return slices.Concat(group, more)
-}
+// root is the path of the repository.
+const root = "../.."
 
 // vagueNames are package names that do not describe their contents.
 var vagueNames = []string{"util", "utils", "common", "helper", "helpers", "misc"}
 
 func TestRepositoryFollowsTheLayoutAndImportRules(t *testing.T) {
-	found, err := violations(os.DirFS("."))
+	found, err := violations(os.DirFS(root))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -200,11 +35,11 @@ func TestRepositoryFollowsTheLayoutAndImportRules(t *testing.T) {
 	}
 }
 
-// violations checks every Go file under root, whatever its build tags, and returns a message for each violation of the layout rules.
-func violations(root fs.FS) ([]string, error) {
+// violations checks every Go file in a tree, whatever its build tags, and returns a message for each violation of the layout rules.
+func violations(tree fs.FS) ([]string, error) {
 	var found []string
 	documented := map[string]bool{}
-	err := fs.WalkDir(root, ".", func(name string, entry fs.DirEntry, err error) error {
+	err := fs.WalkDir(tree, ".", func(name string, entry fs.DirEntry, err error) error {
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 			return nil // A file that has vanished is skipped, because a concurrent build may remove its temporary files during the walk.
@@ -215,7 +50,7 @@ func violations(root fs.FS) ([]string, error) {
 		case entry.IsDir() || path.Ext(name) != ".go":
 			return nil
 		}
-		source, err := fs.ReadFile(root, name)
+		source, err := fs.ReadFile(tree, name)
 		if err != nil {
 			return err
 		}
@@ -227,7 +62,7 @@ func violations(root fs.FS) ([]string, error) {
 		found = slices.Concat(found, fileViolations(name, file), longLines(name, string(source)), hiddenAssignments(positions, file))
 		found = slices.Concat(found, mixedOperators(positions, file), uncontainedPanics(positions, name, file))
 		found = append(found, upstreamInMessages(positions, name, file)...)
-		if isTest := strings.HasSuffix(name, "_test.go"); !isTest || path.Dir(name) == "." {
+		if !strings.HasSuffix(name, "_test.go") {
 			found = append(found, handmadeRequests(positions, file)...)
 			dir := path.Dir(name)
 			documented[dir] = documented[dir] || strings.TrimSpace(file.Doc.Text()) != ""
@@ -322,23 +157,8 @@ func ignoredByGo(dir string) bool {
 }
 
 func fileViolations(name string, file *ast.File) []string {
-	var found []string
+	found := forbiddenImports(name, file)
 	dir := path.Dir(name)
-	isTest := strings.HasSuffix(name, "_test.go")
-	folder, ok := folderOf(dir)
-	if !ok {
-		found = append(found, fmt.Sprintf("%s: no import rule for this folder: add it to the table in layout_test.go", dir))
-	}
-	for _, spec := range file.Imports {
-		imported, inModule := strings.CutPrefix(unquote(spec.Path.Value)+"/", module+"/")
-		imported = strings.TrimSuffix(imported, "/")
-		if ok && inModule && !mayImport(folder, imported, isTest) {
-			found = append(found, fmt.Sprintf("%s: %s may not import %s", name, folder, imported))
-		}
-		if own := slices.Index(apiParts, dir); own >= 0 && inModule && !isTest && slices.Index(apiParts, imported) > own {
-			found = append(found, fmt.Sprintf("%s: %s may not import %s, which comes later in apiParts", name, dir, imported))
-		}
-	}
 	for _, decl := range file.Decls {
 		if f, isFunc := decl.(*ast.FuncDecl); isFunc && f.Recv == nil && f.Name.Name == "init" {
 			found = append(found, fmt.Sprintf("%s: has a func init: construct what it prepares where it is used", name))
@@ -353,41 +173,8 @@ func fileViolations(name string, file *ast.File) []string {
 	return found
 }
 
-// mayImport reports whether the layout rules let a package in the given folder import another package. Tests may import anything, except
-// the tests of the lowest layer, which must stay self-contained.
-func mayImport(folder, imported string, isTest bool) bool {
-	list := allowed[folder]
-	if isTest {
-		if !slices.Contains(base, folder) {
-			return true
-		}
-		list = append([]string{"internal/testing/turntest", "internal/testing/wiretest"}, base...)
-	}
-	return slices.ContainsFunc(slices.Concat([]string{folder}, mechanisms, list), func(f string) bool { return within(imported, f) })
-}
-
-// folderOf returns the folder whose import rule applies to dir: dir itself, or its nearest parent with an entry in the map allowed.
-func folderOf(dir string) (string, bool) {
-	for folder := dir; ; folder = path.Dir(folder) {
-		if _, ok := allowed[folder]; ok && (folder != "." || dir == ".") {
-			return folder, true
-		}
-		if folder == "." {
-			return "", false
-		}
-	}
-}
-
 func within(dir, folder string) bool {
 	return dir == folder || strings.HasPrefix(dir, folder+"/")
-}
-
-func unquote(literal string) string {
-	s, err := strconv.Unquote(literal)
-	if err != nil {
-		return literal // This cannot happen, because the Go parser has already accepted the string literal.
-	}
-	return s
 }
 
 func TestLayoutCheckDetectsForbiddenImportsAndStyleViolations(t *testing.T) {
@@ -418,7 +205,16 @@ func TestLayoutCheckDetectsForbiddenImportsAndStyleViolations(t *testing.T) {
 		"policy test imports identity":      {"node/policy/a_test.go", imports("sallyport/node/identity"), ""},
 		"policy imports leaf and cluster":   {"node/policy/a.go", imports("sallyport/internal/mcp", "sallyport/cluster"), ""},
 		"longest folder applies":            {"cmd/sallyport/cli/a.go", imports("sallyport/node/server"), ""},
-		"a later part of the API":           {"api/wire/a.go", imports("sallyport/node/api/internal/route"), "comes later in apiParts"},
+		"a later part of the admin API":     {"node/admin/internal/route/a.go", imports("sallyport/node/admin/internal/tokens"), "comes later"},
+		"a later part of the contract":      {"api/wire/a.go", imports("sallyport/api/client"), "comes later"},
+		"the contract imports the node":     {"api/wire/a.go", imports("sallyport/node/config"), "api may not import node/config"},
+		"a lower folder of node":            {"node/credential/a.go", imports("sallyport/node/policy/approval"), ""},
+		"a higher folder of node":           {"node/policy/dailycap/a.go", imports("sallyport/node/credential"), "node/policy may not import"},
+		"a call imports the contract":       {"node/gateway/a.go", imports("sallyport/api/wire"), "node/gateway may not import api/wire"},
+		"a call writes an audit record":     {"node/gateway/a.go", imports("sallyport/api/auditrecord"), ""},
+		"the console reads the state":       {"node/web/adminconsole/a.go", imports("sallyport/raftfsm"), "may not import raftfsm"},
+		"a bare goroutine in the client":    {"api/client/a.go", function("go f()"), "use task.Go"},
+		"upstream in the client":            {"api/client/a.go", function(`f("there is no upstream %q")`), `say "server"`},
 		"mechanisms are free":               {"crypto/a.go", imports("sallyport/internal/lru"), ""},
 		"folder without a rule":             {"node/webhooks/a.go", imports(), "no import rule for this folder"},
 		"test in a folder without a rule":   {"extras/a_test.go", imports(), "no import rule for this folder"},

@@ -1,4 +1,4 @@
-package sallyport_test
+package repo
 
 import (
 	"fmt"
@@ -13,13 +13,17 @@ import (
 // upstreamInProse matches the word in a sentence or command, but not as a field, parameter or path.
 var upstreamInProse = regexp.MustCompile(`\b(?i:the|an|this|its|no|of|all|for|at|sallyport \w+) upstreams?\b[^:/=]|--upstream|UPSTREAM`)
 
+var productFolders = []string{"api", "cmd", "node", "internal", "transport"}
+
+// translators lists the files that replace the word.
+var translators = []string{"cmd/sallyport/cli/server_word.go", "api/wire/revocations.go"}
+
 // upstreamInMessages reports the strings that say "upstream" to people, who know it as a server. The API's own description keeps the word,
 // because its fields have that name.
 func upstreamInMessages(positions *token.FileSet, name string, file *ast.File) (found []string) {
 	folder, _, _ := strings.Cut(name, "/")
-	isProduct := slices.Contains([]string{"cmd", "node", "internal", "transport"}, folder)
-	translatesWord := name == "cmd/sallyport/cli/server_word.go" || name == "api/wire/revocations.go"
-	isExempt := translatesWord || (within(name, "node/admin") && path.Base(name) == "api.go")
+	isProduct := slices.Contains(productFolders, folder)
+	isExempt := slices.Contains(translators, name) || (within(name, "node/admin") && path.Base(name) == "api.go")
 	if !isProduct || isExempt || strings.HasSuffix(name, "_test.go") {
 		return nil
 	}

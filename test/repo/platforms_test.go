@@ -1,6 +1,6 @@
 //go:build platforms
 
-package sallyport_test
+package repo
 
 import (
 	"bytes"
@@ -31,7 +31,7 @@ func TestProgramTypeChecksOnEveryPlatform(t *testing.T) {
 			if strings.HasPrefix(platform, "windows/") { // only what make test-windows runs, because the benchmarks and other tests need Unix
 				packages = []string{"-test", "./cmd/sallyport", "./internal/durable"}
 			}
-			for _, err := range findTypeErrors(t, platform, ".", packages...) {
+			for _, err := range findTypeErrors(t, platform, root, packages...) {
 				t.Error(err)
 			}
 		})

@@ -1,4 +1,4 @@
-package sallyport_test
+package repo
 
 import (
 	"go/ast"
@@ -21,14 +21,14 @@ const raftPackage = "github.com/hashicorp/raft"
 // hashicorp/raft never completes the futures that are still queued when it shuts down. Code that waited for one directly could block the
 // node's shutdown forever, so it must pass the future to raftInstance.await.
 func TestRaftFuturesAreWaitedForOnlyWithAwait(t *testing.T) {
-	cluster, err := build.ImportDir("cluster", 0)
+	cluster, err := build.ImportDir(filepath.Join(root, "cluster"), 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	positions := token.NewFileSet()
 	var files []*ast.File
 	for _, name := range cluster.GoFiles {
-		file, err := parser.ParseFile(positions, filepath.Join("cluster", name), nil, parser.SkipObjectResolution)
+		file, err := parser.ParseFile(positions, filepath.Join(cluster.Dir, name), nil, parser.SkipObjectResolution)
 		if err != nil {
 			t.Fatal(err)
 		}
