@@ -7,6 +7,7 @@
 //   - No goroutine: [Go], [AfterFunc], [AfterDone] or [Background]. A loop that must go on runs under [Keep].
 //
 // The process goes on after a panic, so a task releases its locks, slots and waiters with defer, or uses [Locked].
+// Code that runs while such a lock is briefly released goes in [Run]. test/repo finds bare goroutines, timers and locks.
 package task
 
 import (

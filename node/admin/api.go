@@ -11,6 +11,9 @@
 //	internal/tokens       tokens, sign-in and revocations
 //	internal/oversight    users, groups, access, approvals, audit, usage and tool reports
 //
+// Beside them, permissions answers who may use what and plans how to give and remove access, references finds names that match nothing,
+// offline checks files, revoker carries out revocations, and bundle packs support bundles. The requests and responses are in api/wire.
+//
 // The tests that go through HTTP are here, because most of them need several parts.
 package admin
 

@@ -1,5 +1,8 @@
 // Package credential manages the credentials that the gateway sends to upstream MCP servers. It connects users' accounts, fetches each
 // token once however many calls wait for it, refreshes tokens before they expire, and replaces those that an upstream rejects.
+//
+// Below it, discovery finds authorization servers, provider has their profiles, and cloud has AWS and Google. assertion signs identity
+// assertions, presented exchanges the tokens that callers present, and regional runs previews on a node of a server's regions.
 package credential
 
 import (

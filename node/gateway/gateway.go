@@ -12,7 +12,7 @@
 //	check       asks external services about arguments and results, for permit and filter
 //
 // Package pipeline defines the values that these exchange. Package access stops a request when its access ends.
-// Package budget bounds the memory of all large messages together.
+// Package budget admits calls and bounds the memory of all large messages together. Package pacing spaces background retries.
 //
 // These terms recur in all of the packages:
 //

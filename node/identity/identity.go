@@ -1,5 +1,8 @@
 // Package identity authenticates callers. It maps a gateway token, an access token of the gateway's authorization server, or an access
 // token of an identity provider to the calling agent and the user for whom that agent acts.
+//
+// Below it, login signs people in, scim and events hear from identity providers, and authserver is the OAuth authorization server for MCP
+// clients. person has the facts about a caller that policies read, and access stops calls and streams when their access ends.
 package identity
 
 import (

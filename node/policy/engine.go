@@ -1,5 +1,8 @@
 // Package policy authorizes calls with Cedar policies. The default is to deny, a forbid overrides any permit, and a forbid that cannot be
 // evaluated denies the call.
+//
+// Below it are the other things that decide a call: toolset, redaction, approval, callmark for the rules that remember earlier calls, and
+// dailycap.
 package policy
 
 import (

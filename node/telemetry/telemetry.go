@@ -1,5 +1,7 @@
 // Package telemetry reports MCP requests by OpenTelemetry's semantic conventions for MCP: duration metrics, and spans that continue the
 // client's trace.
+//
+// Below it, chat posts to chat services, and chat/events announces conditions and tools.
 package telemetry
 
 import (

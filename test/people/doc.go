@@ -16,6 +16,10 @@
 // The files memory*_test.go keep the node under constant load for hours, and check that its heap levels off. PEOPLE_HOURS makes that run
 // longer, and PEOPLE_PROFILES names a folder for a heap profile of each hour.
 //
+// make test runs a few long histories, and make test-long adds those of the outlines. After a change to the rules, run many:
+//
+//	PEOPLE_STEPS=50000 make test PACKAGES=./test/people ARGS='-run Model -v -count 1'
+//
 // These environment variables change a run of histories:
 //
 //	PEOPLE_STEPS    the number of steps in all histories of a test together, at least

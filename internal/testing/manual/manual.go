@@ -1,4 +1,23 @@
-// Package manual reads the repository's Markdown pages for the tests that check them. CONTRIBUTING.md describes the marks on code blocks.
+// Package manual reads the repository's Markdown pages for the tests that check them.
+//
+// Every shell block needs a mark on the line before it. The marked blocks of a page run in order.
+//
+//	<!-- run -->                     The block must succeed in bash. Exported variables carry over. A node that it starts keeps running.
+//	<!-- run, prints "TEXT" -->      Its output must also contain the text.
+//	<!-- run, fails with "TEXT" -->  It must fail with that text.
+//	<!-- run on b -->                It runs on machine b, c or d instead of a.
+//	<!-- run stopped -->             All nodes are killed first.
+//	<!-- not run: REASON -->         Only the names of its sallyport commands and flags are checked.
+//	<!-- serve -->                   A Go block is built and started. It listens at 127.0.0.1:9100.
+//	<!-- file: NAME -->              A YAML block is saved under that name.
+//	<!-- apply -->                   A YAML block is applied.
+//
+// cmd/sallyport/cli/manual_run_test.go runs the blocks. Unless its first marked block bootstraps a node, a page gets one that
+// testdata/manual.sh has prepared there. The page on recovery instead continues with the cluster and the backup that its prerequisites
+// leave. The test replaces /var/lib/sallyport with a temporary directory, and the example hosts with servers on free loopback ports.
+//
+// A block that runs "sallyport create" finds that name free. The manual declares each resource once, and changes it with "sallyport set".
+// A guide may not name an old release.
 package manual
 
 import (
