@@ -20,3 +20,6 @@ func remedyForLevel(level uint16) string {
 	}
 	return "start every node with this version and without the setting compatible-with, and remove those that are down for good"
 }
+
+// ReleaseOf returns the release that has a level from OldestLevel to ReleasedLevel.
+func ReleaseOf(level uint16) string { return releases[level] }

@@ -37,7 +37,7 @@ import (
 //	forge revocations or segments  TestEdgeCannotForgeARevocation and TestFollowersAcceptOnlySegmentsSignedByVoters in cluster
 //	disturb elections              TestEdgeWithAHigherTermDeposesNoLeader and TestNonMembersAreRefused in cluster
 //	fill the log                   TestEdgeCannotCauseUnlimitedTokenRequests, TestEdgeCannotFillTheLogAndStillCarriesRevocations in cluster
-//	redirect clients               TestEdgeCannotChangeItsNameOrURLByARenewal in cluster, TestForgedNodesAreIgnored in cli/stdio
+//	redirect clients               TestEdgeCannotChangeItsNameOrURLByARenewal in cluster, TestForgedNodesAreIgnored in bridge
 //	change the membership          TestEdgeCannotAdministerWithoutAToken, TestEdgeCannotAdmitANodeButCanLeave in cluster
 //	alter audit records            TestEdgeCannotRewriteItsAuditLog
 //	stop key rotations             TestEdgeThatClaimsToLagCannotStopAKeyRotation in cluster
