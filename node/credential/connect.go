@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
-	"encoding/base64"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -280,14 +279,13 @@ func authorizationURL(t *target, f *raftfsm.Flow, state, verifier, claims string
 	if err != nil {
 		return "", errors.New("the authorization server's authorization_endpoint is not a URL")
 	}
-	challenge := sha256.Sum256([]byte(verifier))
 	query := at.Query()
 	for _, name := range slices.Sorted(maps.Keys(t.upstream.AuthorizeParams)) {
 		query.Set(name, t.upstream.AuthorizeParams[name])
 	}
 	for name, value := range map[string]string{
 		"response_type": "code", "client_id": f.ClientID, "redirect_uri": f.RedirectURI, "state": state, "code_challenge_method": "S256",
-		"code_challenge": base64.RawURLEncoding.EncodeToString(challenge[:]),
+		"code_challenge": crypto.PKCEChallenge(crypto.SecretString(verifier)),
 	} {
 		query.Set(name, value)
 	}

@@ -5,12 +5,12 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/subtle"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"strings"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -61,8 +61,7 @@ func (r *tokenRequest) isKnownAsPublicClient() bool {
 // checkCode verifies the client, redirect URI and PKCE verifier of a code. A failure does not spend the code, so an attacker who has only
 // seen the code cannot invalidate it.
 func (r *tokenRequest) checkCode(code *raftfsm.Code) error {
-	sum := sha256.Sum256([]byte(r.form.Get("code_verifier")))
-	challenge := base64.RawURLEncoding.EncodeToString(sum[:])
+	challenge := crypto.PKCEChallenge(crypto.SecretString(r.form.Get("code_verifier")))
 	switch {
 	case code.Authorization.Client != r.client.id:
 		return refuse(invalidGrant, "The code was issued to another client")
