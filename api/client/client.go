@@ -1,4 +1,5 @@
-// Package client is the Go client of a node's admin API. It uses the request and response types of package wire.
+// Package client is the Go client of a node's admin API. It uses the request and response types of package wire, and the
+// resources of package manifest. An error that the node has sent is a *wire.Error.
 package client
 
 import (
