@@ -70,7 +70,7 @@ func (pn *peerNet) watchVoterReleases() {
 		if voter, found := pn.findOutdatedVoter(); found {
 			pn.conditions.Check(health.Node, voter.id+"/release").Notice(
 				fmt.Sprintf("%s: the upgrade cannot finish, and upgraded nodes refuse to restart while that voter runs", voter),
-				"Start that voter with this version and without compatible-with, or stop it and remove it.", 3*outdatedVoterInterval,
+				"Stop all such voters. Then start each with this version and without compatible-with, or remove it.", 3*outdatedVoterInterval,
 			)
 		}
 	}

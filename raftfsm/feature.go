@@ -178,7 +178,7 @@ func (f Feature) Text() string { return features[f].text }
 func (v View) Has(f Feature) bool { return v.UsesLevel(f.Level()) }
 
 // OlderFeaturesText stands for the features up to ReleasedLevel, which are not listed singly.
-const OlderFeaturesText = "some features and protections of earlier releases, until the nodes that are down have started or are removed"
+const OlderFeaturesText = "many features and protections of earlier releases: finish the upgrade soon, and before any prune or restore"
 
 // DescribeFeaturesAbove returns the texts of the features that a cluster lacks while it uses a level.
 func DescribeFeaturesAbove(level uint16) []string {

@@ -15,8 +15,8 @@ func TestEveryFeatureKnowsTheLastReleaseWithoutIt(t *testing.T) {
 
 func TestRefusalAsksToGiveUpTheWayBackOnlyForTheNewestFeatures(t *testing.T) {
 	for f, want := range map[Feature]string{
-		FeatureSuspension: "x needs the upgrade from 0.4.0 to be finished: start the nodes that are down with this version, or remove them",
-		FeaturePathKeys:   "x needs the upgrade from 0.7.0 to be finished: start the nodes that are down with this version, or remove them",
+		FeatureSuspension: "x needs the upgrade from 0.4.0 to be finished: start every node with this version, and remove those",
+		FeaturePathKeys:   "x needs the upgrade from 0.7.0 to be finished: start every node with this version, and remove those",
 		FeatureRESTAPIs:   "x needs the upgrade from 0.8.0 to be finished: start every node with this version and without the setting",
 	} {
 		if got := f.Refusal("x"); !strings.HasPrefix(got, want) {

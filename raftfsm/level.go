@@ -85,8 +85,7 @@ var ErrOldNode = errors.New("every node must be upgraded first")
 func (v View) RequireLevel(level uint16) error {
 	for n := range v.Nodes() {
 		if !n.Removed() && max(n.Level, AnyLevel) < level {
-			return fmt.Errorf("this write needs every node to understand commands of level %d: %w: node %s runs version %s: %s",
-				level, ErrOldNode, n.ID, n.Version, remedyForLevel(level))
+			return fmt.Errorf("%s (node %s runs version %s, and %w)", refusalBelow(level, "this write"), n.ID, n.Version, ErrOldNode)
 		}
 	}
 	return nil

@@ -19,8 +19,8 @@ func (p *PendingUpgrade) LacksProtectedUsers() bool {
 	return p != nil && slices.Contains(p.Unavailable, raftfsm.FeatureProtectedUsers.Text())
 }
 
-// LacksOlderFeatures reports whether the cluster has not even reached the previous release's formats, because a node has been down since
-// an older release. p may be nil.
+// LacksOlderFeatures reports whether the cluster has not even reached the previous release's formats, because a node has not been upgraded
+// from an older one. p may be nil.
 func (p *PendingUpgrade) LacksOlderFeatures() bool {
 	return p != nil && slices.Contains(p.Unavailable, raftfsm.OlderFeaturesText)
 }

@@ -16,7 +16,7 @@ import (
 func TestUserStaysSuspendedUntilAnAdministratorLiftsTheSuspension(t *testing.T) {
 	const suspension, admission = `{"kind":"user","id":"ada.e","suspend":true}`, `{"kind":"user","id":"corp#00u7"}`
 	held := newBenchAt(t, raftfsm.OldestLevel)
-	held.wants(held.do(wire.RoleOperator, "POST", wire.PathRevocations, suspension), http.StatusConflict, "start the nodes that are down")
+	held.wants(held.do(wire.RoleOperator, "POST", wire.PathRevocations, suspension), http.StatusConflict, "start every node with this")
 	b := newOffice(t, ada())
 	b.wants(b.do(wire.RoleOperator, "POST", wire.PathRevocations, `{"kind":"agent","id":"A","suspend":true}`), http.StatusUnprocessableEntity,
 		"users")

@@ -227,7 +227,7 @@ func (n Node) validateLimits() error {
 		found = append(found, fmt.Errorf("audit-retention %s: must be at least 24h, or 0 for never", n.AuditRetention))
 	}
 	if n.CompatibleWith != "" && n.CompatibleWith != PreviousRelease {
-		found = append(found, fmt.Errorf("compatible-with %q: is not the previous release, %s: if the cluster is held at an older one, "+
+		found = append(found, fmt.Errorf("compatible-with %q: must be the previous release, %s; if the cluster is held at an older one, "+
 			"finish the upgrade under %[2]s first, by running it on every node without this setting", n.CompatibleWith, PreviousRelease))
 	}
 	if n.Preset != "one-region" && n.Preset != "many-regions" {

@@ -37,5 +37,8 @@ func describeHold(pending *wire.PendingUpgrade) string {
 	if more := len(pending.HeldBy) - mostNamed; more > 0 {
 		nodes += fmt.Sprintf(" and %d more", more)
 	}
+	if pending.LacksOlderFeatures() {
+		return fmt.Sprintf("held by %s at a release before %s", nodes, pending.CompatibleWith)
+	}
 	return fmt.Sprintf("held by %s: the cluster can go back to %s", nodes, pending.CompatibleWith)
 }
