@@ -30,8 +30,11 @@ type Client struct {
 }
 
 // New returns a client for the node at origin, such as https://127.0.0.1:8443. token may be empty for operations that need none. The caller
-// must have checked that it is safe to send the token to origin.
+// must have checked that it is safe to send the token to origin. A nil transport means http.DefaultTransport.
 func New(origin string, token crypto.Secret, transport http.RoundTripper) *Client {
+	if transport == nil {
+		transport = http.DefaultTransport
+	}
 	return &Client{origin: strings.TrimSuffix(origin, "/"), token: token, transport: transport}
 }
 

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -170,5 +171,16 @@ func TestUserAndCredentialRequestsEscapeIDs(t *testing.T) {
 	c, _, _ = serve(t, 200, "application/json", `{"outcome":"renewed"}`)
 	if _, err := c.RefreshCredential(t.Context(), "u"); err == nil {
 		t.Error("RefreshCredential accepted a response without a credential")
+	}
+}
+
+func TestNilTransportIsTheDefault(t *testing.T) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, `{"items":[{"kind":"Upstream","metadata":{"name":"crm"}}]}`)
+	}))
+	defer node.Close()
+	servers, err := New(node.URL, crypto.Secret{}, nil).List(t.Context(), manifest.KindUpstream)
+	if err != nil || len(servers) != 1 {
+		t.Errorf("List = %v, %v, want one server", servers, err)
 	}
 }

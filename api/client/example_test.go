@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log"
-	"net/http"
 	"os"
 
 	"github.com/sallyport-gateway/sallyport/api/client"
@@ -13,9 +12,9 @@ import (
 )
 
 // This lists a cluster's servers, which the API calls upstreams. The token needs the role viewer. Unless the node has a public certificate,
-// pass a transport that trusts the cluster's CA.
+// pass a transport that has the cluster's ca.pem in its tls.Config.RootCAs.
 func Example() {
-	node := client.New("https://gateway.corp.example:8443", crypto.SecretString(os.Getenv("ADMIN_TOKEN")), http.DefaultTransport)
+	node := client.New("https://gateway.corp.example:8443", crypto.SecretString(os.Getenv("ADMIN_TOKEN")), nil)
 	servers, err := node.List(context.Background(), manifest.KindUpstream)
 	if err != nil {
 		log.Fatal(err)
