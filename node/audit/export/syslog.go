@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"net"
 	"net/url"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -40,6 +41,9 @@ type syslog struct {
 	wantsCertificate bool       // the server asked for a client certificate
 	delay            time.Duration
 	lastWrite        time.Time
+
+	longest int // the length of the longest record that was written to conn
+	suspect int // the length from which records are sent alone, or 0; see diagnose
 }
 
 func newSyslog(u *url.URL, node string, log *slog.Logger) (*syslog, error) {
@@ -74,7 +78,15 @@ func (s *syslog) message(line []byte) []byte {
 	return append([]byte(head), line...)
 }
 
-func (s *syslog) send(ctx context.Context, lines [][]byte) (rejections []rejection, err error) {
+func (s *syslog) send(ctx context.Context, lines [][]byte) ([]rejection, error) {
+	if len(lines) > 1 && slices.ContainsFunc(lines, func(line []byte) bool { return s.isSuspect(len(line)) }) {
+		return nil, errBatchTooLarge
+	}
+	rejections, err := s.write(ctx, lines)
+	return rejections, s.diagnose(ctx, err)
+}
+
+func (s *syslog) write(ctx context.Context, lines [][]byte) (rejections []rejection, err error) {
 	if s.conn == nil {
 		if err := s.connect(ctx); err != nil {
 			return nil, s.explain(err)
@@ -91,6 +103,7 @@ func (s *syslog) send(ctx context.Context, lines [][]byte) (rejections []rejecti
 	} else {
 		var stream []byte
 		for _, line := range lines {
+			s.longest = max(s.longest, len(line))
 			text := s.message(line)
 			stream = append(fmt.Appendf(stream, "%d ", len(text)), text...)
 		}
@@ -154,6 +167,18 @@ func (s *syslog) connect(ctx context.Context) error {
 }
 
 func (s *syslog) confirm(ctx context.Context) error {
+	hasSuspect := s.isSuspect(s.longest)
+	if err := s.finish(ctx); err != nil {
+		return s.diagnose(ctx, err)
+	}
+	if hasSuspect {
+		s.suspect = 0
+	}
+	return nil
+}
+
+// finish closes the connection, and returns nil if the server has read to its end.
+func (s *syslog) finish(ctx context.Context) error {
 	defer s.interruptWhenDone(ctx)()
 	select {
 	case err := <-s.ended:
@@ -197,11 +222,17 @@ func (s *syslog) explain(err error) error {
 	return err
 }
 
-func (*syslog) confirmInterval() time.Duration { return syslogConfirmInterval }
+func (s *syslog) confirmInterval() time.Duration {
+	if s.suspect > 0 { // a suspect record must have a connection to itself
+		return 0
+	}
+	return syslogConfirmInterval
+}
 
 func (s *syslog) close() {
 	if s.conn != nil {
 		_ = s.conn.Close() // the records on the connection are already confirmed, or will be sent again
 		s.conn = nil
+		s.longest = 0
 	}
 }
