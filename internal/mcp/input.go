@@ -3,6 +3,7 @@ package mcp
 import (
 	"errors"
 	"fmt"
+	"net/url"
 	"strconv"
 
 	"github.com/go-json-experiment/json/jsontext"
@@ -25,13 +26,30 @@ func InputRequired(requests Object) Object {
 	return Object{{Name: "resultType", Value: Quote("input_required")}, {Name: "inputRequests", Value: requests.JSON()}}
 }
 
-// ElicitationsAsInput converts the error with which an older server asks the user to open a URL (URLElicitationRequiredError) into the
-// inputRequests of MCP 2026-07-28. Their keys begin with keyPrefix.
-func ElicitationsAsInput(data jsontext.Value, keyPrefix string) (requests Object) {
-	members := ObjectOrEmpty(data)
-	elicitations := ArrayOrEmpty(members.Get("elicitations"))
-	for i, params := range elicitations {
-		requests = append(requests, Member{Name: keyPrefix + strconv.Itoa(i), Value: InputRequest("elicitation/create", params)})
+// Link is a web page that a server asks the user to open.
+type Link struct {
+	URL, Message string
+	params       jsontext.Value // the whole elicitation
+}
+
+// ElicitedLinks returns the links in the data of error -32042 (URLElicitationRequiredError). It leaves out all but http and https URLs,
+// because opening another scheme can run a script or a program.
+func ElicitedLinks(data jsontext.Value) (links []Link) {
+	for _, params := range ArrayOrEmpty(ObjectOrEmpty(data).Get("elicitations")) {
+		elicitation := ObjectOrEmpty(params)
+		address, _ := elicitation.Text("url")
+		message, _ := elicitation.Text("message")
+		if u, err := url.Parse(address); err == nil && (u.Scheme == "https" || u.Scheme == "http") && u.Host != "" {
+			links = append(links, Link{URL: address, Message: message, params: params})
+		}
+	}
+	return links
+}
+
+// LinksAsInput converts links into the inputRequests of MCP 2026-07-28. Their keys begin with keyPrefix.
+func LinksAsInput(links []Link, keyPrefix string) (requests Object) {
+	for i, link := range links {
+		requests = append(requests, Member{Name: keyPrefix + strconv.Itoa(i), Value: InputRequest("elicitation/create", link.params)})
 	}
 	return requests
 }

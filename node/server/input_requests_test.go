@@ -96,7 +96,8 @@ func TestUpstreamsSignInURLReachesModernClientsAsAnInputRequest(t *testing.T) {
 	assertThat(t, "input_required with the sign-in URL and no request state", w.ResultType == "input_required" &&
 		strings.Contains(string(w.InputRequests["upstream0"].Params), "https://u.example/in") && w.RequestState == "", body)
 	_, body = f.do(rt, f.modern("u", "1", "t", `{"a":"sign-in-first"}`))
-	assertThat(t, "error -32042 for a client without elicitation", decode(t, body).Error.Code == -32042, body)
+	assertThat(t, "a failed result with the link for a client without elicitation",
+		strings.Contains(body, `"isError":true`) && strings.Contains(body, "Sign in: open https://u.example/in"), body)
 	_, body = f.do(rt, f.requestWithCapabilities("u", "1",
 		`"arguments":{"a":"sign-in-first"},"inputResponses":{"upstream0":{"action":"accept"}},`))
 	assertThat(t, "the retry to be treated as a new call", decode(t, body).wanted(t).ResultType == "input_required", body)

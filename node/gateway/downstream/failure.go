@@ -197,7 +197,7 @@ func connectMessage(req *pipeline.Request, e *pipeline.Error, requestID string) 
 // mayElicit reports whether the client can be asked to open a failure's link, without the risk that it then waits for ever.
 func mayElicit(req *pipeline.Request, e *pipeline.Error) bool {
 	if req.Modern {
-		return req.AcceptsURLElicitation() && mcp.MayAskForInput(req.Message.Method)
+		return req.MayElicitURL()
 	}
 	return e.ElicitationID != ""
 }

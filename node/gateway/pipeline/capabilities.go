@@ -45,3 +45,8 @@ func (r *Request) Capabilities() jsontext.Value {
 func (r *Request) AcceptsURLElicitation() bool {
 	return mcp.AcceptsRequest(r.Capabilities(), "elicitation/create", jsontext.Value(`{"mode":"url"}`))
 }
+
+// MayElicitURL reports whether the result of a stateless client's request may ask the client to show its user a link.
+func (r *Request) MayElicitURL() bool {
+	return r.AcceptsURLElicitation() && mcp.MayAskForInput(r.Message.Method)
+}

@@ -421,6 +421,14 @@ func (w *BodyWriter) Buffered() int {
 	return len(w.held)
 }
 
+// Unsent returns the reply so far, or nil if a part of it has been streamed.
+func (w *BodyWriter) Unsent() []byte {
+	if w.inParts {
+		return nil
+	}
+	return w.held
+}
+
 // Close sends the buffered reply, if it has not been streamed. Call it only if the whole reply was written.
 func (w *BodyWriter) Close() error {
 	if w.inParts {

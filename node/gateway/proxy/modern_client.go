@@ -175,11 +175,8 @@ func replyToModern(m *mcp.Message, req *pipeline.Request, f *filter.Filter, out 
 	if e.Code == 0 {
 		return mcp.ErrReply
 	}
-	if e.Code == mcp.CodeElicitationNeeded && mcp.MayAskForInput(req.Message.Method) && req.AcceptsURLElicitation() {
-		if requests := mcp.ElicitationsAsInput(e.Data, upstreamInput); len(requests) > 0 && len(requests) <= upstream.MaxInputRequests {
-			out.Outcome.Status = pipeline.InputRequired
-			return out.Reply(http.StatusOK, mcp.ResultBody(id, mcp.InputRequired(requests).JSON()))
-		}
+	if asksForLinks(m) {
+		return replyWithLinks(m, req, f, out)
 	}
 	status, code := mcp.ModernError(e.Code)
 	f.NoteReply(mcp.Reply{IsError: true, Code: strconv.Itoa(code)})

@@ -256,6 +256,8 @@ func (p permitted) passEvents(ctx context.Context, in upstream.Stream, req *pipe
 		}
 		switch {
 		case m == nil:
+		case m.Kind == mcp.Response && req.Modern && asksForLinks(m):
+			return true, replyWithLinks(m, req, &f, out)
 		case m.Kind == mcp.Response:
 			done = true
 			e.Data, err = f.Reply(m, e.Data)
@@ -376,6 +378,11 @@ func (p *Proxy) copyReply(resp *http.Response, f filter.Filter, req *pipeline.Re
 	}
 	if err != nil {
 		return err // do not return c to the pool, because its read timeout may have fired
+	}
+	if req.Modern && c.reply.Reply.IsError {
+		if m, err := mcp.ParseLenient(c.to.Unsent()); err == nil && asksForLinks(m) {
+			return replyWithLinks(m, req, &f, out)
+		}
 	}
 	f.NoteReply(c.reply.Reply)
 	err = c.to.Close()
