@@ -3,6 +3,7 @@ package mcpclient
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -176,6 +177,22 @@ func TestCallToolExplainsAnInvalidToolDefinition(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "Mcp-Param-N is missing") ||
 		!strings.Contains(err.Error(), "not a string, integer or boolean") {
 		t.Errorf("got %v, want what is missing and why", err)
+	}
+}
+
+func TestListToolsReadsALongListWholeAndFailsOnAnEndlessOne(t *testing.T) {
+	for last, want := range map[int]error{150: nil, -1: mcp.ErrTooManyPages} {
+		m := endpointOf(t, func(w http.ResponseWriter, _ *http.Request, m *mcp.Message) {
+			page, next := len(m.Cursor)+1, m.Cursor+"c"
+			if page == last {
+				next = ""
+			}
+			w.Header().Set("Content-Type", "application/json")
+			_, _ = io.WriteString(w, `{"jsonrpc":"2.0","id":1,"result":{"tools":[{"name":"t"}],"nextCursor":"`+next+`"}}`)
+		})
+		if tools, _, err := m.ListTools(t.Context()); !errors.Is(err, want) || (err == nil && len(tools) != last) {
+			t.Errorf("ListTools of %d pages returned %d tools and %v, want all tools or the error %v", last, len(tools), err, want)
+		}
 	}
 }
 

@@ -10,9 +10,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
-// maxPages is the maximum number of tools/list pages to fetch.
-const maxPages = 100
-
 // toolPage is one page of a tools/list result.
 type toolPage struct {
 	Tools      []json.RawMessage `json:"tools"`
@@ -37,26 +34,20 @@ type Tool struct {
 
 // eachPage fetches tools/list pages and passes each to take, until take returns false or there are no more.
 func (m Client) eachPage(ctx context.Context, take func(toolPage) (more bool, err error)) error {
-	cursor := ""
-	for range maxPages {
-		var params mcp.Object
-		if cursor != "" {
-			params = mcp.Object{{Name: "cursor", Value: mcp.Quote(cursor)}}
-		}
-		raw, err := m.roundTrip(ctx, "tools/list", params, http.Header{})
+	return mcp.ReadPages(ctx, mcp.MaxMergedList, func(ctx context.Context, cursor string) (string, int, error) {
+		raw, err := m.roundTrip(ctx, "tools/list", mcp.PageParams(cursor), http.Header{})
 		if err != nil {
-			return err
+			return "", 0, err
 		}
 		var page toolPage
 		if err := json.Unmarshal(raw, &page); err != nil {
-			return fmt.Errorf("read the list of tools: %w", err)
+			return "", 0, fmt.Errorf("read the list of tools: %w", err)
 		}
-		more, err := take(page)
-		if cursor = page.NextCursor; err != nil || !more || cursor == "" {
-			return err
+		if more, err := take(page); err != nil || !more {
+			return "", len(raw), err
 		}
-	}
-	return nil
+		return page.NextCursor, len(raw), nil
+	})
 }
 
 // ListTools fetches all tools.

@@ -3,17 +3,13 @@ package bridge
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
 
-	"github.com/go-json-experiment/json/jsontext"
-
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
-
-// maxPages limits the pages of tools/list that are fetched to learn which arguments of a refused call must also be sent as headers.
-const maxPages = 50
 
 // modernCall forwards a request of MCP 2026-07-28, which has no session, gets one HTTP response and is never resumed.
 func (r *relay) modernCall(c *call) ([]byte, error) {
@@ -116,22 +112,26 @@ func (r *relay) refreshToolHeaders(c *call) bool {
 	for _, key := range []string{mcp.MetaProtocolVersion, mcp.MetaClientInfo, mcp.MetaClientCaps} {
 		meta = meta.Set(key, member(c.Meta.Raw, key))
 	}
-	var cursor jsontext.Value
-	for range maxPages {
+	err := mcp.ReadPages(c.ctx, mcp.MaxMergedList, func(ctx context.Context, cursor string) (string, int, error) {
 		// The id cannot collide with one of the client's, because the response is not forwarded.
-		params := mcp.Object{}.SetObject("_meta", meta).Set("cursor", cursor)
+		params := mcp.PageParams(cursor).SetObject("_meta", meta)
 		list, err := parseMessage(mcp.RequestBody(mcp.Quote("sallyport-tools"), "tools/list", params.JSON()))
 		if err != nil {
-			break
+			return "", 0, err
 		}
-		reply, err := r.modernExchange(c.ctx, list, c.version)
-		if err != nil || reply.Result == nil {
-			break
+		reply, err := r.modernExchange(ctx, list, c.version)
+		if err != nil {
+			return "", 0, err
+		}
+		if reply.Result == nil {
+			return "", 0, fmt.Errorf("tools/list has failed: %.300s", reply.Error)
 		}
 		r.recordToolHeaders(reply)
-		if cursor = member(reply.Result, "nextCursor"); cursor == nil || string(cursor) == "null" {
-			break
-		}
+		next, _ := mcp.ObjectOrEmpty(reply.Result).Text("nextCursor")
+		return next, len(reply.Result), nil
+	})
+	if err != nil && c.ctx.Err() == nil {
+		r.log.Warn("cannot read the whole list of tools, which says which arguments a call must repeat in headers", "error", err)
 	}
 	after, _ := r.tools.Get(c.Name)
 	return !slices.Equal(before, after)

@@ -135,6 +135,25 @@ func TestRelayOmitsToolsWithInvalidHeaderAnnotationsFromToolLists(t *testing.T) 
 	}
 }
 
+func TestRelayFindsAToolsHeadersOnALatePage(t *testing.T) {
+	node := startScriptedNode(t, func(w http.ResponseWriter, r *http.Request, m message) {
+		switch {
+		case m.Method == "tools/list" && len(m.Cursor) < 120:
+			answerJSON(w, http.StatusOK, result(m, `{"tools":[],"nextCursor":"c`+m.Cursor+`"}`))
+		case m.Method == "tools/list":
+			answerJSON(w, http.StatusOK, result(m, `{"tools":[`+annotated+`]}`))
+		case r.Header.Get("Mcp-Param-Region") == "":
+			answerJSON(w, http.StatusBadRequest, string(mcp.ErrorBody(m.ID, mcp.CodeHeaderMismatch, "a header is missing", nil)))
+		default:
+			answerJSON(w, http.StatusOK, result(m, `{}`))
+		}
+	})
+	client := connect(t, node.URL)
+	client.send(modern("1", "tools/call", `,"name":"run","arguments":{"region":"eu"}`))
+	client.expect(`{"jsonrpc":"2.0","id":1,"result":{}}`)
+	client.end()
+}
+
 // A tool's schema says which arguments must be copied into Mcp-Param headers. This client calls a tool without listing first, so the relay
 // must fetch the schema after the node reports a missing header.
 func TestRelayFetchesToolSchemasAndRetriesAfterAMissingParamHeaderError(t *testing.T) {

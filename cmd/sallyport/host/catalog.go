@@ -21,7 +21,6 @@ const (
 	// failedCatalogTTL applies if a list has failed, which may be for a passing reason.
 	failedCatalogTTL                  = 10 * time.Second
 	maxCatalogBytes, maxCatalogsBytes = 2 * maxMessage, 256 << 20
-	maxPages                          = 1000
 
 	methodDiscover = "server/discover"
 )
@@ -187,32 +186,35 @@ func announces(described *mcp.Message, method string) bool {
 	return capabilities.Get(name) != nil
 }
 
-// readList stores the pages of a list. A list that fails is stored as that failure, so that the others can still be used.
+// readList stores the pages of a list. A list that fails is stored as that failure, so that the others can still be used. A list that
+// exceeds a limit is not cut: the last stored page keeps its cursor, and the caller's own process serves the rest.
 func (c *catalog) readList(p *process, method string, meta mcp.Object) {
-	for cursor := ""; c.pages[page{method, cursor}] == nil; {
-		params := mcp.Object{}
-		if meta != nil {
-			params = params.SetObject("_meta", meta)
+	_ = mcp.ReadPages(context.Background(), maxCatalogBytes-c.bytes, func(ctx context.Context, cursor string) (string, int, error) {
+		if ctx.Err() != nil || c.pages[page{method, cursor}] != nil {
+			return "", 0, ctx.Err()
 		}
-		if cursor != "" {
-			params = params.Set("cursor", mcp.Quote(cursor))
+		m := c.readPage(p, page{method, cursor}, meta)
+		next, _ := mcp.ObjectOrEmpty(m.Result).Text("nextCursor")
+		return next, len(m.Result), nil
+	})
+}
+
+// readPage stores and returns the server's response, or an error response if there is none.
+func (c *catalog) readPage(p *process, at page, meta mcp.Object) *mcp.Message {
+	params := mcp.PageParams(at.cursor).SetObject("_meta", meta)
+	m := p.ask(at.method, params.JSON(), min(maxProbeWait, p.key.server.Timeout.or(defaultTimeout)))
+	if m == nil {
+		reason := context.Cause(p.ctx)
+		if reason == nil {
+			reason = fmt.Errorf("did not respond to %s", at.method)
 		}
-		m := p.ask(method, params.JSON(), min(maxProbeWait, p.key.server.Timeout.or(defaultTimeout)))
-		if m == nil {
-			reason := context.Cause(p.ctx)
-			if reason == nil {
-				reason = fmt.Errorf("did not respond to %s", method)
-			}
-			m = errorResponse(mcp.CodeUpstream, fmt.Sprintf("the server %s %v", p.key.server.name, reason))
-		}
-		c.pages[page{method, cursor}], c.bytes = m, c.bytes+len(m.Result)+len(m.Error)
-		failure := mcp.ObjectOrEmpty(m.Error)
-		c.hasFailure = c.hasFailure || (m.Error != nil && string(failure.Get("code")) != fmt.Sprint(mcp.CodeMethodNotFound))
-		result := mcp.ObjectOrEmpty(m.Result)
-		if cursor, _ = result.Text("nextCursor"); c.bytes > maxCatalogBytes || len(c.pages) > maxPages {
-			return // the caller's own process serves further pages
-		}
+		m = errorResponse(mcp.CodeUpstream, fmt.Sprintf("the server %s %v", p.key.server.name, reason))
 	}
+	c.pages[at] = m
+	c.bytes += len(m.Result) + len(m.Error)
+	failure := mcp.ObjectOrEmpty(m.Error)
+	c.hasFailure = c.hasFailure || (m.Error != nil && string(failure.Get("code")) != fmt.Sprint(mcp.CodeMethodNotFound))
+	return m
 }
 
 func errorResponse(code int, message string) *mcp.Message {

@@ -15,12 +15,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 )
 
-const (
-	// maxPages limits how many pages of one upstream's list are read.
-	maxPages = 100
-	// pagesWeight is how many times their size the pages of a list take in memory.
-	pagesWeight = 2
-)
+// pagesWeight is how many times their size the pages of a list take in memory.
+const pagesWeight = 2
 
 // pagesRead is a list while it is being read.
 type pagesRead struct {
@@ -30,31 +26,32 @@ type pagesRead struct {
 	size     int64
 }
 
-// readPages reads all pages of an upstream's list. An upstream that does not know the method has an empty list.
+// readPages reads all pages of an upstream's list, or fails: a part of a list would make the other items look removed. An upstream that
+// does not know the method has an empty list.
 func (a *Aggregate) readPages(ctx context.Context, req *pipeline.Request, t target, method string) (*pagesRead, error) {
 	_, isList := mcp.IsList(method)
 	read := &pagesRead{ttl: catalog.MaxListTTL}
-	var params mcp.Object
 	memory := req.Payer().NewHold()
 	defer memory.Release()
-	for range maxPages {
-		cursor, err := a.readPage(ctx, req, t, method, params, read)
-		switch {
-		case isList && pipeline.IsMethodNotFound(err):
-			read.ttl = 0
-			return read, nil
-		case err != nil:
-			return nil, err
-		case read.size > pipeline.MaxList:
-			return nil, pipeline.ErrListTooLarge
-		case cursor == "" || !isList:
-			return read, nil
-		case read.size >= budget.Small: // the pages so far stay in memory while the next is read
-			if err := memory.Reserve(ctx, pagesWeight*read.size, read.size); err != nil {
-				return nil, pipeline.Overloaded(err)
+	err := mcp.ReadPages(ctx, pipeline.MaxList, func(ctx context.Context, cursor string) (string, int, error) {
+		before := read.size
+		if before >= budget.Small { // the pages so far stay in memory while the next is read
+			if err := memory.Reserve(ctx, pagesWeight*before, before); err != nil {
+				return "", 0, pipeline.Overloaded(err)
 			}
 		}
-		params = mcp.Object{{Name: "cursor", Value: mcp.Quote(cursor)}}
+		next, err := a.readPage(ctx, req, t, method, mcp.PageParams(cursor), read)
+		if !isList {
+			next = ""
+		}
+		return next, int(read.size - before), err
+	})
+	if isList && len(read.pages) == 0 && pipeline.IsMethodNotFound(err) {
+		read.ttl = 0
+		return read, nil
+	}
+	if err != nil {
+		return nil, err
 	}
 	return read, nil
 }

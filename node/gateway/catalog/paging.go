@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/gateway/content"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 )
@@ -19,7 +20,14 @@ const (
 // Paging joins the pages of tools that an upstream sends one by one, so that the gateway can tell what a complete list lacks.
 type Paging struct {
 	store   *content.Store
-	earlier lru.Cache[pagingKey, []content.Digest]
+	earlier lru.Cache[pagingKey, *pageChain]
+}
+
+// pageChain is a page with those before it. The chains of one list share their links, so that memory grows only linearly with its pages.
+type pageChain struct {
+	digest   content.Digest
+	previous *pageChain
+	length   int
 }
 
 // pagingKey identifies the request that continues a list.
@@ -29,7 +37,7 @@ type pagingKey struct {
 }
 
 func newPaging(store *content.Store) *Paging {
-	return &Paging{store, lru.New[pagingKey, []content.Digest](lru.Limits{Entries: maxPagedLists, TTL: pagingTime})}
+	return &Paging{store, lru.New[pagingKey, *pageChain](lru.Limits{Entries: maxPagedLists, TTL: pagingTime})}
 }
 
 // Position says where a page is in its list. The cursors are the upstream's own.
@@ -42,25 +50,27 @@ type Position struct {
 // come through this node. Otherwise it returns nil.
 func (p *Paging) Add(req *pipeline.Request, page *content.Page, at Position) *content.List {
 	source := toolSource{pipeline.UpstreamOf(req.Upstream), req.VisibleCaller(req.Upstream)}
-	var earlier []content.Digest
+	chain := &pageChain{digest: page.Digest, length: 1}
 	if !at.IsFirst {
-		earlier, _ = p.earlier.Get(pagingKey{source, sha256.Sum256([]byte(at.Cursor))})
-		if len(earlier) == 0 || len(earlier) >= maxSourcePages {
+		earlier, ok := p.earlier.Get(pagingKey{source, sha256.Sum256([]byte(at.Cursor))})
+		if !ok || earlier.length >= mcp.MaxListPages {
 			return nil
 		}
+		chain.previous = earlier
+		chain.length += earlier.length
 	}
 	if !at.IsLast {
-		p.earlier.Put(pagingKey{source, sha256.Sum256([]byte(at.Next))}, append(slices.Clip(earlier), page.Digest))
+		p.earlier.Put(pagingKey{source, sha256.Sum256([]byte(at.Next))}, chain)
 		return nil
 	}
-	list := &content.List{}
-	for _, digest := range earlier {
-		stored, ok := p.store.Page(digest)
+	pages := []*content.Page{page}
+	for link := chain.previous; link != nil; link = link.previous {
+		stored, ok := p.store.Page(link.digest)
 		if !ok {
 			return nil
 		}
-		list.Pages = append(list.Pages, stored)
+		pages = append(pages, stored)
 	}
-	list.Pages = append(list.Pages, page)
-	return list
+	slices.Reverse(pages)
+	return &content.List{Pages: pages}
 }

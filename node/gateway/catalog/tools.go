@@ -14,10 +14,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-const (
-	// maxSourcePages limits the pages that are remembered for one credential. It exceeds the pages that are read of one list.
-	maxSourcePages = 128
-)
+// maxSourcePages limits the pages that are remembered for one credential: those of the longest list, and some that it has replaced.
+const maxSourcePages = mcp.MaxListPages + 32
 
 // Tool is a tool that this node knows.
 type Tool struct {
@@ -155,15 +153,14 @@ func (t *Tools) Get(req *pipeline.Request, u *raftfsm.Upstream, name string) (To
 // Listed yields the tools that have been listed through this node with the request's credential, each name once.
 func (t *Tools) Listed(req *pipeline.Request, u *raftfsm.Upstream) iter.Seq2[string, *content.Tool] {
 	return func(yield func(string, *content.Tool) bool) {
-		var newer []*content.Tools
+		isYielded := map[string]bool{}
 		for _, page := range t.pagesOf(req, u) {
 			for name, tool := range page.ByName {
-				isReplaced := slices.ContainsFunc(newer, func(other *content.Tools) bool { return other.ByName[name] != nil })
-				if !isReplaced && !yield(name, tool) {
+				if !isYielded[name] && !yield(name, tool) {
 					return
 				}
+				isYielded[name] = true
 			}
-			newer = append(newer, page)
 		}
 	}
 }

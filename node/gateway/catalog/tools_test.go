@@ -2,8 +2,11 @@ package catalog
 
 import (
 	"fmt"
+	"maps"
 	"strings"
 	"testing"
+
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
 const plainTool, readOnlyTool = `{"name":"t"}`, `{"name":"t","annotations":{"readOnlyHint":true}}`
@@ -62,5 +65,15 @@ func TestEvictingAPageDoesNotRestoreAnOlderToolDefinition(t *testing.T) {
 			t.Error("the tool is read-only again, want it to be unknown")
 		}
 		c.Tools.Learn(req, parse(t, c, `{"name":"other"}`), 3)
+	}
+}
+
+func TestEveryToolOfTheLongestListIsKnown(t *testing.T) {
+	c, req := New(), listRequest("corp#1")
+	for i := range mcp.MaxListPages {
+		c.Tools.Learn(req, parse(t, c, fmt.Sprintf(`{"name":"t%d"}`, i)), 1)
+	}
+	if known := maps.Collect(c.Tools.Listed(req, req.Upstream)); len(known) != mcp.MaxListPages {
+		t.Errorf("the catalog has %d tools, want %d", len(known), mcp.MaxListPages)
 	}
 }

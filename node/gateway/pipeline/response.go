@@ -2,7 +2,6 @@ package pipeline
 
 import (
 	"cmp"
-	"errors"
 	"net/http"
 	"slices"
 	"strconv"
@@ -373,7 +372,7 @@ var (
 	// ErrMessageTooLarge means that a message exceeds MaxMessage.
 	ErrMessageTooLarge = NewFault("sent a response that has more than 16 MiB")
 	// ErrListTooLarge means that a list exceeds MaxList.
-	ErrListTooLarge = errors.New("the pages of the server's list have more than 16 MiB together")
+	ErrListTooLarge error = mcp.ListSizeError(MaxList)
 )
 
 // BodyWriter streams a JSON reply to the client while it arrives from the upstream. It can be reused with Reset.

@@ -14,10 +14,6 @@ import (
 
 // In MCP 2026-07-28, a tool's definition can require a call to repeat some arguments in Mcp-Param headers. Policies read the body, while an
 // upstream may route by the headers, so this file makes sure that the two agree.
-//
-// maxToolPages limits how many pages of tools/list are read in search of a tool's definition.
-
-const maxToolPages = 100
 
 func hasParamHeaders(h http.Header) bool {
 	for name := range h {
@@ -66,27 +62,17 @@ func (p permitted) learnTool(ctx context.Context, req *pipeline.Request) {
 	if _, known := p.filters.Catalog.Tools.Recall(p.filters.State.Read(), req); known {
 		return
 	}
-	id, cursor, size := jsontext.Value(`"tools"`), "", 0
-	for range maxToolPages {
-		var params mcp.Object
-		if cursor != "" {
-			params = params.Set("cursor", mcp.Quote(cursor))
-		}
-		m, _, err := p.backend.Ask(ctx, p.permit, id, upstream.ModernRequest(req.Envelope(), id, "tools/list", params))
+	id := jsontext.Value(`"tools"`)
+	_ = mcp.ReadPages(ctx, pipeline.MaxList, func(ctx context.Context, cursor string) (string, int, error) {
+		m, _, err := p.backend.Ask(ctx, p.permit, id, upstream.ModernRequest(req.Envelope(), id, "tools/list", mcp.PageParams(cursor)))
 		if err != nil {
-			return
-		}
-		size += len(m.Result)
-		if size > pipeline.MaxList {
-			return
+			return "", 0, err
 		}
 		result := mcp.ObjectOrEmpty(m.Result)
 		if page, err := p.filters.ParsePage("tools/list", result); err == nil {
 			p.filters.Catalog.Tools.Learn(req, page, p.filters.State.Read().Index())
 		}
-		previous := cursor
-		if cursor, _ = result.Text("nextCursor"); cursor == "" || cursor == previous {
-			return
-		}
-	}
+		next, _ := result.Text("nextCursor")
+		return next, len(m.Result), nil
+	})
 }
