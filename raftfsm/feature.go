@@ -84,6 +84,7 @@ const (
 	FeatureWorkloadAdmins
 	FeatureRESTAPIs
 	FeatureOneTimeForms
+	FeatureAgentSuspension
 
 	featureCount
 )
@@ -165,6 +166,7 @@ var features = [featureCount]struct {
 	FeatureWorkloadAdmins:        {16, "admin roles for CI jobs"},
 	FeatureRESTAPIs:              {16, "REST APIs as servers"},
 	FeatureOneTimeForms:          {16, "forms that act once"},
+	FeatureAgentSuspension:       {16, "suspending agents"},
 }
 
 // Level returns the command level at which the feature begins.

@@ -145,6 +145,9 @@ func (g *generator) putAccess() Command {
 }
 
 func (g *generator) admitAgain() Command {
+	if g.sets(level16, "agent") {
+		return &Admit{Time: g.time, Kind: SuspendAgent, Subject: g.someAgent()}
+	}
 	if rapid.Bool().Draw(g.T, "everything") {
 		return &Admit{Time: g.time, Kind: RevokeEverything, Subject: Everything}
 	}

@@ -19,6 +19,8 @@ func TestCommandsReportTheCompatibilityLevelThatTheyNeed(t *testing.T) {
 		"removal":                   {&RemoveNode{ID: "n1", By: "ann"}, AnyLevel},
 		"revocation":                {&Revoke{Revocation: Revocation{Kind: RevokeUser}}, AnyLevel},
 		"revocation of an upstream": {&Revoke{Revocation: Revocation{Kind: RevokeUpstream}}, 6},
+		"suspension of an agent":    {&Revoke{Revocation: Revocation{Kind: SuspendAgent}}, 16},
+		"end of a suspension":       {&Admit{Kind: SuspendAgent}, 16},
 		"revocation with an author": {&Revoke{Revocation: Revocation{Author: "at-1"}}, 9},
 		"logout of an admin token":  {&Revoke{Revocation: Revocation{SignOut: true}}, 9},
 	} {

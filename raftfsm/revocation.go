@@ -23,13 +23,27 @@ const (
 	// RevokeUpstream and RevokeEverything stop calls to one upstream or to all upstreams. See Stop.
 	RevokeUpstream   SubjectKind = "upstream"
 	RevokeEverything SubjectKind = "everything"
+	// SuspendAgent stops the calls of one agent, and leaves its tokens valid. It is a kind of its own, and not a flag of RevokeAgent, so that
+	// neither an older node nor a reader of revocations can take it for the end of those tokens. See Stop.
+	SuspendAgent SubjectKind = "agent-suspension"
 )
 
 func (k SubjectKind) level() uint16 {
-	if k.Stops() {
+	switch {
+	case k == SuspendAgent:
+		return FeatureAgentSuspension.Level()
+	case k.Stops():
 		return 6
 	}
 	return AnyLevel
+}
+
+// Noun names the kind of subject as the API and the audit log do.
+func (k SubjectKind) Noun() string {
+	if k == SuspendAgent {
+		return string(RevokeAgent)
+	}
+	return string(k)
 }
 
 // Revocation records that everything a subject held at the time of the commit was revoked. It is never undone.
@@ -139,7 +153,7 @@ func superseded(tx *txn, r Revocation) bool {
 			return ok && u.RevokedIndex > r.OriginIndex && u.LiftIndex > u.RevokedIndex
 		}
 		return ok && u.RevokedIndex > r.OriginIndex && u.GrantIndex > u.RevokedIndex && !r.destroysMoreThanLaterOnes(tx)
-	case RevokeUpstream, RevokeEverything:
+	case RevokeUpstream, RevokeEverything, SuspendAgent:
 		s, ok := store.Get(tx.db, tableStops, stopID(r.Kind, r.Subject))
 		return ok && s.RevokedIndex > r.OriginIndex && !s.inEffect()
 	}
@@ -232,7 +246,7 @@ func revokeSubject(tx *txn, now int64, kind SubjectKind, subject string) error {
 		}
 	case RevokeSession:
 		return revokeSignIn(tx, now, subject)
-	case RevokeUpstream, RevokeEverything:
+	case RevokeUpstream, RevokeEverything, SuspendAgent:
 		return stop(tx, now, kind, subject)
 	default:
 		return ErrInvalid

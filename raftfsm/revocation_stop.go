@@ -1,11 +1,17 @@
 package raftfsm
 
-import "github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
+import (
+	"iter"
+	"strings"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
+)
 
 // Everything is the subject of the revocation that stops the use of all upstreams.
 const Everything = "everything"
 
-// Stop is an emergency stop: it blocks calls to one or all upstreams until an operator lifts it. It survives deletion of the upstream.
+// Stop blocks calls until an operator lifts it: those to one or all upstreams (an emergency stop), or those of one agent (a suspension).
+// It goes by name, and so survives every edit and the deletion of the upstream or agent.
 type Stop struct {
 	Meta `cbor:"1,keyasint"`
 	ID   string `cbor:"2,keyasint"` // stopID
@@ -15,7 +21,9 @@ type Stop struct {
 }
 
 // Stops reports whether a revocation of this kind lasts until an Admit. Other kinds revoke only existing tokens and sessions.
-func (k SubjectKind) Stops() bool { return k == RevokeUpstream || k == RevokeEverything }
+func (k SubjectKind) Stops() bool {
+	return k == RevokeUpstream || k == RevokeEverything || k == SuspendAgent
+}
 
 func stopID(kind SubjectKind, subject string) string { return string(kind) + "/" + subject }
 
@@ -41,9 +49,9 @@ func (c *Admit) apply(tx *txn) (any, error) {
 
 func (s *Stop) inEffect() bool { return s.RevokedIndex > s.AdmitIndex }
 
-// stop imposes an emergency stop on one upstream or on all of them.
+// stop imposes a Stop.
 func stop(tx *txn, now int64, kind SubjectKind, subject string) error {
-	if _, ok := store.Get(tx.db, tableUpstreams, subject); !ok && (kind == RevokeUpstream || subject != Everything) {
+	if !tx.view().canStop(kind, subject) {
 		return ErrNotFound
 	}
 	next := Stop{ID: stopID(kind, subject)}
@@ -59,6 +67,16 @@ func stop(tx *txn, now int64, kind SubjectKind, subject string) error {
 	return nil
 }
 
+// canStop reports whether the subject of a Stop exists.
+func (v View) canStop(kind SubjectKind, subject string) bool {
+	if kind == SuspendAgent {
+		_, isStored := v.Agent(subject)
+		return isStored || subject == AgentInteractive
+	}
+	_, isStored := v.Upstream(subject)
+	return isStored || (kind == RevokeEverything && subject == Everything)
+}
+
 // anyStop reports whether any Stop is in effect. Views cache the result to save two lookups on every call.
 func anyStop(db *store.DB) bool {
 	for s := range store.All(db, tableStops) {
@@ -71,18 +89,48 @@ func anyStop(db *store.DB) bool {
 
 // Stopped reports whether calls to an upstream are stopped, and by which kind of revocation.
 func (v View) Stopped(upstream string) (SubjectKind, bool) {
-	if !v.hasStop && (v.version.ending == nil || len(*v.version.ending) == 0) {
-		return "", false
-	}
 	for _, s := range []Subject{{RevokeEverything, Everything}, {RevokeUpstream, upstream}} {
-		if v.hasPendingRevocation(s) {
-			return s.Kind, true
-		}
-		if stop, ok := store.Get(v.db, tableStops, stopID(s.Kind, s.ID)); ok && stop.inEffect() {
+		if v.isStopped(s) {
 			return s.Kind, true
 		}
 	}
 	return "", false
+}
+
+// IsAgentSuspended reports whether the calls of an agent are stopped, even if that is not committed yet.
+func (v View) IsAgentSuspended(name string) bool { return v.isStopped(Subject{SuspendAgent, name}) }
+
+// AgentSuspensionTime returns when the committed suspension of an agent began, in Unix milliseconds, or 0 if none is in effect.
+func (v View) AgentSuspensionTime(name string) int64 {
+	if s, ok := v.stopInEffect(Subject{SuspendAgent, name}); ok {
+		return s.ModifyTime
+	}
+	return 0
+}
+
+// SuspendedAgents lists the names under a committed suspension, in order. Some may have no record of an agent.
+func (v View) SuspendedAgents() iter.Seq[string] {
+	return func(yield func(string) bool) {
+		prefix := stopID(SuspendAgent, "")
+		for s := range store.WithPrefix(v.db, tableStops, prefix) {
+			if s.inEffect() && !yield(strings.TrimPrefix(s.ID, prefix)) {
+				return
+			}
+		}
+	}
+}
+
+func (v View) isStopped(s Subject) bool {
+	_, isCommitted := v.stopInEffect(s)
+	return isCommitted || v.hasPendingRevocation(s)
+}
+
+func (v View) stopInEffect(s Subject) (*Stop, bool) {
+	if !v.hasStop {
+		return nil, false
+	}
+	stop, ok := store.Get(v.db, tableStops, stopID(s.Kind, s.ID))
+	return stop, ok && stop.inEffect()
 }
 
 // WatchStops fires when a stop is imposed or lifted.

@@ -100,7 +100,7 @@ func (c *Client) List(ctx context.Context, k manifest.Kind) ([]manifest.Resource
 	return list, nil
 }
 
-// AdmitAgent unblocks the clients of a revoked agent.
+// AdmitAgent lifts the suspension of an agent, and unblocks its clients after a revocation.
 func (c *Client) AdmitAgent(ctx context.Context, name string) (manifest.Agent, error) {
 	return fetch[manifest.Agent](ctx, c, request{method: http.MethodPost, path: resourcePath(manifest.KindAgent, name) + "/admit"})
 }

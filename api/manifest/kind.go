@@ -178,6 +178,8 @@ type AgentStatus struct {
 	OwnerLeft time.Time `json:"ownerLeft,omitzero"`
 	// Revoked is the time of the agent's revocation. It is omitted once the agent is admitted again. Tokens issued later are valid.
 	Revoked time.Time `json:"revoked,omitzero"`
+	// Suspended is the time of the agent's suspension. Its calls are refused until it is admitted again.
+	Suspended time.Time `json:"suspended,omitzero"`
 	// Today is the use of `limits.perDay`.
 	Today DailyUse `json:"today,omitzero"`
 }

@@ -16,7 +16,7 @@ type Revocation struct {
 	Time   time.Time `json:"time"`
 	// Superseded is true if the subject was granted access again before the commit, so that nothing was revoked.
 	Superseded bool `json:"superseded,omitempty"`
-	Suspend    bool `json:"suspend,omitempty" doc:"The revocation suspended its user."`
+	Suspend    bool `json:"suspend,omitempty" doc:"The subject was suspended. A suspended agent keeps its tokens."`
 }
 
 // RevocationRequest is the body of a request to revoke access.
@@ -28,7 +28,7 @@ type RevocationRequest struct {
 	Now    bool   `json:"now,omitempty" doc:"Revoke a credential at its issuer now, even if that ends the user's other connections."`
 	Exact  bool   `json:"exact,omitempty" doc:"Take id as a user's id, even if it is another user's email address or login."`
 
-	Suspend bool `json:"suspend,omitempty" doc:"Block the user until they are admitted, and set their accounts aside for seven days."`
+	Suspend bool `json:"suspend,omitempty" doc:"Block a user or an agent until it is admitted. See the description of the operation."`
 
 	WithIssued bool `json:"withIssued,omitempty" doc:"Also revoke the admin tokens that derive from this admin token, except the caller's."`
 }
@@ -85,6 +85,9 @@ type AdmissionRequest struct {
 // Admission is the response to an AdmissionRequest.
 type Admission struct {
 	Admitted string `json:"admitted" doc:"A readable description of the subject that was admitted."`
+
+	LiftedSuspension bool `json:"liftedSuspension,omitempty" doc:"The agent was suspended. Its calls resume with the same tokens."`
+	LiftedRevocation bool `json:"liftedRevocation,omitempty" doc:"The agent was revoked. Its clients work again, but no revoked token."`
 }
 
 // PathRevocationProgress reports which nodes have confirmed a revocation. It is served by the node that accepted the revocation (the
@@ -108,4 +111,18 @@ func (a Admission) Describe() string {
 		return "all servers"
 	}
 	return a.Admitted
+}
+
+// Effect says in whole sentences what the admission of an agent has lifted. It is empty for other subjects, and if nothing was lifted.
+func (a Admission) Effect() string {
+	const unblocked = "its OAuth clients and self-service work again. The tokens that were revoked stay revoked."
+	switch {
+	case a.LiftedSuspension && a.LiftedRevocation:
+		return "Its suspension has ended. This also lifts the block from its revocation: " + unblocked
+	case a.LiftedSuspension:
+		return "Its suspension has ended, and its calls resume with the same tokens."
+	case a.LiftedRevocation:
+		return "This lifts the block from its revocation: " + unblocked
+	}
+	return ""
 }

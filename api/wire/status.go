@@ -52,6 +52,8 @@ type Overview struct {
 	// Conditions has those of all nodes, with the worst first.
 	Conditions []ClusterCondition `json:"conditions" nullable:"false"`
 
+	SuspendedAgents []string `json:"suspendedAgents,omitempty" nullable:"false" doc:"Also has the built-in agent and deleted ones."`
+
 	States map[string]UpstreamState `json:"states,omitempty" doc:"The state of each upstream, by name."`
 }
 

@@ -231,7 +231,7 @@ func (e Event) checkClaims() error {
 	}
 	switch r.Kind {
 	case raftfsm.RevokeToken, raftfsm.RevokeAgent, raftfsm.RevokeCredential, raftfsm.RevokeUser, raftfsm.RevokeSession,
-		raftfsm.RevokeUpstream, raftfsm.RevokeEverything:
+		raftfsm.RevokeUpstream, raftfsm.RevokeEverything, raftfsm.SuspendAgent:
 	default:
 		return fmt.Errorf("revocation %s: this version cannot revoke subjects of the kind %.80q", r.ID, r.Kind)
 	}

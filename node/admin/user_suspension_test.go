@@ -18,8 +18,8 @@ func TestUserStaysSuspendedUntilAnAdministratorLiftsTheSuspension(t *testing.T) 
 	held := newBenchAt(t, raftfsm.OldestLevel)
 	held.wants(held.do(wire.RoleOperator, "POST", wire.PathRevocations, suspension), http.StatusConflict, "start every node with this")
 	b := newOffice(t, ada())
-	b.wants(b.do(wire.RoleOperator, "POST", wire.PathRevocations, `{"kind":"agent","id":"A","suspend":true}`), http.StatusUnprocessableEntity,
-		"users")
+	b.wants(b.do(wire.RoleOperator, "POST", wire.PathRevocations, `{"kind":"upstream","id":"u","suspend":true}`),
+		http.StatusUnprocessableEntity, "users and agents")
 	b.wants(b.do(wire.RoleOperator, "POST", wire.PathRevocations, suspension), http.StatusCreated, "until `sallyport admit user")
 	b.wants(b.do(wire.RoleViewer, "GET", "/v1/users/ada.e", ""), http.StatusOK, `"status":"suspended"`)
 	const question = `{"agent":"interactive","user":"corp#00u7","upstream":"u","item":"read"}`

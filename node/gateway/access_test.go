@@ -35,6 +35,11 @@ func endings() []ending {
 		{"credential revoked", revoke(raftfsm.RevokeCredential, raftfsm.CredentialID("u", raftfsm.SubjectGateway)), "revoked"},
 		{"upstream stopped", revoke(raftfsm.RevokeUpstream, "u"), "revoked"},
 		{"everything stopped", revoke(raftfsm.RevokeEverything, raftfsm.Everything), "revoked"},
+		{"agent suspended", revoke(raftfsm.SuspendAgent, "A"), "suspended"},
+		{"suspension pushed but not applied", func(c caller) {
+			c.pushed.Store(new(raftfsm.PendingSubjects{{Kind: raftfsm.SuspendAgent, ID: "A"}: {}}))
+			c.onPush()
+		}, "suspended"},
 		{"revocation pushed but not applied", func(c caller) {
 			c.pushed.Store(new(raftfsm.PendingSubjects{{Kind: raftfsm.RevokeAgent, ID: "A"}: {}}))
 			c.onPush()

@@ -16,7 +16,8 @@ import (
 // the nodes that are away, and it must be served in one of the upstream's regions.
 func (g *Gateway) findRoute(ctx context.Context, req *pipeline.Request, away []string) (remote, error) {
 	route := remote{peers: g.cfg.Peers}
-	if _, isStopped := g.cfg.State.Read().Stopped(req.Upstream.Name); isStopped {
+	view := g.cfg.State.Read()
+	if _, isStopped := view.Stopped(req.Upstream.Name); isStopped || req.Caller.CheckSuspension(view) != nil {
 		return route, nil // this node refuses it: the other one may not know of the stop yet
 	}
 	switch node := g.waitingNode(req); {

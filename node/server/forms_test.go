@@ -53,6 +53,7 @@ func consoleFormCases() []formCase {
 		{route: "agents/token", page: "agents/show?name=bot", typed: "label=laptop"},
 		{route: "tokens/rotate", page: "agents/show?name=bot", typed: "overlap=1h"},
 		{route: "agents/roles", page: "agents/show?name=bot", typed: "roles=finance", kind: agent, name: "bot", stored: "finance"},
+		{route: "revoke", page: "agents/show?name=bot", having: "suspend=true", whyRepeatable: onlyEnds},
 		{route: "revoke", page: "agents/show?name=bot", having: "kind=agent", whyRepeatable: onlyEnds},
 		{route: "admit", page: "agents/show?name=bot"},
 

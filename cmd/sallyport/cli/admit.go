@@ -14,19 +14,24 @@ import (
 func (a *app) admit() *cobra.Command {
 	return adminCommand(&cobra.Command{
 		Use:   "admit agent|user|server|pod NAME | everything",
-		Short: "Lift the block on an agent's clients, a user, a server, a pod or everything",
+		Short: "Lift the block on an agent, a user, a server, a pod or everything",
 		Long: `End a suspension or an emergency stop.
 
-For a revoked agent, accept its OAuth clients (spec.clients) again. For a user, lift the
-suspension. For a server or everything, resume the calls that "sallyport revoke" stopped. For a pod, let it join again after
-"sallyport node remove --compromised".`,
+For a suspended agent, resume its calls with the same tokens. For a revoked agent, accept its OAuth clients (spec.clients) again:
+its revoked tokens stay revoked. For a user, lift the suspension. For a server or everything, resume the calls that
+"sallyport revoke" stopped. For a pod, let it join again after "sallyport node remove --compromised".`,
 		Args: subjectArgs("agent", "user", "server", "pod"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
 		answer, err := node.Admit(ctx, wire.AdmissionRequest{Kind: apiWord(args[0]), ID: args[len(args)-1]})
 		if err != nil {
 			return err
 		}
-		return a.print(c, answer, func(t *table) { t.line("admitted " + answer.Describe()) })
+		return a.print(c, answer, func(t *table) {
+			t.line("admitted " + answer.Describe())
+			if effect := answer.Effect(); effect != "" {
+				t.line(effect)
+			}
+		})
 	})
 }
 

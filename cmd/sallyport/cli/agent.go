@@ -9,13 +9,13 @@ import (
 )
 
 func (a *app) agent() *cobra.Command {
-	return a.group("agent", "Lift the block on revoked agents", a.agentAdmit())
+	return a.group("agent", "Lift the block on suspended or revoked agents", a.agentAdmit())
 }
 
 func (a *app) agentAdmit() *cobra.Command {
 	return adminCommand(&cobra.Command{
 		Use:   "admit AGENT",
-		Short: `Accept a revoked agent's OAuth clients (spec.clients) again, like "admit agent NAME"`,
+		Short: `Lift the block on a suspended or revoked agent, like "admit agent NAME"`,
 		Args:  args(1, 1, "an agent"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
 		agent, err := node.AdmitAgent(ctx, args[0])

@@ -37,7 +37,7 @@ func stateColour(heading, word string) colour {
 		return green
 	case "cancelled", "changed", "expired", "joining", "paused", "redacted", "shut down", "suspect", "uncertain", "unknown", "warning":
 		return yellow
-	case "dead", "denied", "disabled", "empty", "ended", "error", "failing", "no", "refused", "revoked", "stopped", "tool_error":
+	case "dead", "denied", "disabled", "empty", "ended", "error", "failing", "no", "refused", "revoked", "stopped", "suspended", "tool_error":
 		return red
 	}
 	return ""

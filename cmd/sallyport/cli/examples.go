@@ -310,6 +310,7 @@ sallyport set server desk --key X-Api-Key
 sallyport set identityprovider corp admins.operator+=ada@corp.example`,
 
 		"suspend": `
+sallyport suspend agent FinanceAgent --reason 'calls in a loop'
 sallyport suspend user ada@corp.example --wait`,
 
 		"usage": `

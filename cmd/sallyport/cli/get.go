@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -64,6 +65,9 @@ These kinds can be shown but not applied: users, groups, tokens, admintokens, cr
 				var overview wire.Overview
 				if k == manifest.KindUpstream {
 					overview = readStates(ctx, c, node)
+				}
+				if k == manifest.KindAgent && name == "" {
+					noteUnlistedSuspensions(ctx, c, node)
 				}
 				resourceTable(t, k, resources, overview)
 				return
@@ -144,7 +148,7 @@ func resourceTable(t *table, k manifest.Kind, resources []manifest.Resource, ove
 	info := k.Info()
 	headings := slices.Concat([]string{"NAME"}, info.Columns, []string{"LABELS", "AGE"})
 	if k == manifest.KindAgent {
-		headings = append(headings, "OWNER")
+		headings = append(headings, "OWNER", "STATE")
 	}
 	if k == manifest.KindUpstream {
 		headings = append(headings, "STATE", "EVIDENCE")
@@ -154,7 +158,7 @@ func resourceTable(t *table, k manifest.Kind, resources []manifest.Resource, ove
 		m := r.Head().Metadata
 		cells := slices.Concat([]string{m.Name}, info.Cells(r), []string{labels(m.Labels), age(m.Created)})
 		if agent, ok := r.(*manifest.Agent); ok {
-			cells = append(cells, ownerOf(agent))
+			cells = append(cells, ownerOf(agent), stateOf(agent))
 		}
 		if k == manifest.KindUpstream {
 			state := overview.StateOf(m.Name)
@@ -169,6 +173,30 @@ func ownerOf(agent *manifest.Agent) string {
 		return agent.Spec.Owner + " (left " + formatTime(left) + ")"
 	}
 	return agent.Spec.Owner
+}
+
+func stateOf(agent *manifest.Agent) string {
+	var states []string
+	if !agent.Status.Suspended.IsZero() {
+		states = append(states, "suspended")
+	}
+	if !agent.Status.Revoked.IsZero() {
+		states = append(states, "revoked")
+	}
+	return cmp.Or(strings.Join(states, ","), "active")
+}
+
+// noteUnlistedSuspensions names the suspended agents that have no resource, and so no row.
+func noteUnlistedSuspensions(ctx context.Context, c *cobra.Command, node *client.Client) {
+	overview, err := node.Overview(ctx)
+	if err != nil {
+		note(c, "the suspensions of built-in and deleted agents could not be read: %s", err)
+	}
+	for _, name := range overview.SuspendedAgents {
+		if _, _, err := node.Get(ctx, manifest.KindAgent, name); client.IsNotFound(err) {
+			note(c, "agent %s has no resource, but is suspended until `sallyport admit agent %[1]s`", name)
+		}
+	}
 }
 
 func labels(m map[string]string) string {

@@ -21,7 +21,7 @@ func (a *app) revoke() *cobra.Command {
 		Long: `Revoke the access of an agent, token, credential or user, and close its open streams. Revoking a user covers
 all tokens, sessions and clients that act for them, their connected accounts, and their join tokens and tokens for other
 users. The command lists what they may know and still works. A revocation cannot be undone, but you can issue a new token,
-and a user can sign in again.
+and a user can sign in again. To pause an agent and keep its tokens, use "sallyport suspend agent".
 
 Name a user by id (IDP#SUB), email address or login. Even if the id is unknown, the gateway refuses all tokens that the identity
 provider has issued for it so far.

@@ -35,7 +35,7 @@ type term struct {
 // a forbid or an approval may end too, and a person's access stops with the permit of the only app that they may use.
 func (in Inspector) forecast(caller *subject, u *raftfsm.Upstream) forecast {
 	f := forecast{}
-	obstacles := in.obstaclesAt(u, caller.User != "")
+	obstacles := append(in.obstaclesAt(u, caller.User != ""), in.suspensionsOf(caller.Grantee)...)
 	s := *caller
 	for from := (time.Time{}); s.survey.MayConcern(u.Name); {
 		s.survey = s.survey.ForNow()

@@ -33,7 +33,7 @@ type Pair struct{ Agent, Upstream string }
 
 // Matrix evaluates only as many cells as it needs to fill the page.
 func (in Inspector) Matrix(ctx context.Context, q MatrixQuery) (wire.AccessMatrix, error) {
-	m := wire.AccessMatrix{Upstreams: []string{}, Rows: []*wire.AccessRow{}, Notes: in.notes()}
+	m := wire.AccessMatrix{Upstreams: []string{}, Rows: []*wire.AccessRow{}, Notes: append(in.notes(), in.suspensions()...)}
 	in = in.forManyCallers()
 	finder := in.newCellFinder(q.Upstream)
 	cellAt := func(s *subject, u *raftfsm.Upstream) wire.AccessCell {

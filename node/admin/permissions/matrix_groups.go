@@ -28,7 +28,7 @@ type MatrixGroup struct {
 // cell examines every known member, and a stand-in for a new member who is in no other group. It has a definite verdict only if they all
 // agree on every item.
 func (in Inspector) GroupMatrix(ctx context.Context, q MatrixQuery, groups []MatrixGroup) (wire.AccessMatrix, error) {
-	m := wire.AccessMatrix{Upstreams: []string{}, Rows: []*wire.AccessRow{}, Notes: in.notes()}
+	m := wire.AccessMatrix{Upstreams: []string{}, Rows: []*wire.AccessRow{}, Notes: append(in.notes(), in.suspensions()...)}
 	if q.OnlyUnused { // only agents' permits are compared with their calls
 		return m, nil
 	}

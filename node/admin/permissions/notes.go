@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/api/policytext"
+	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -39,6 +40,7 @@ func (in Inspector) notesOn(s *subject) (notes []string) {
 
 // caveatsOn says why one subject may have more or less access than the policies show.
 func (in Inspector) caveatsOn(s *subject) (notes []string) {
+	notes = in.suspensionsOf(s.Grantee)
 	if agent, ok := in.View.Agent(s.request.Agent); ok && agent.IsBlocked() && len(agent.Clients) > 0 {
 		notes = append(notes, "Agent "+agent.Name+" was revoked. Its OAuth clients are refused until they are allowed again.")
 	}
@@ -49,6 +51,31 @@ func (in Inspector) caveatsOn(s *subject) (notes []string) {
 		notes = append(notes, "A token of the user may get more access, because "+unknown+".")
 	}
 	return notes
+}
+
+// suspensionsOf has a note for each suspended agent through which a grantee calls: the agent itself, or a user's own agents.
+func (in Inspector) suspensionsOf(g wire.Grantee) (notes []string) {
+	for name := range in.View.SuspendedAgents() {
+		isNamed := func(a *raftfsm.Agent) bool { return a.Name == name }
+		if name == g.Agent || (g.User != "" && slices.ContainsFunc(in.View.OwnAgentsOf(g.User), isNamed)) {
+			notes = append(notes, describeSuspension(name))
+		}
+	}
+	return notes
+}
+
+// suspensions has a note for each suspended agent that could otherwise call. It is for the answers about many callers.
+func (in Inspector) suspensions() (notes []string) {
+	for name := range in.View.SuspendedAgents() {
+		if _, exists := in.View.Agent(name); exists || name == raftfsm.AgentInteractive {
+			notes = append(notes, describeSuspension(name))
+		}
+	}
+	return notes
+}
+
+func describeSuspension(agent string) string {
+	return "Agent " + agent + " is suspended: calls through it are refused, whatever the policies say."
 }
 
 func (in Inspector) notesAt(u *raftfsm.Upstream) []string { return in.obstaclesAt(u, false) }

@@ -135,7 +135,7 @@ func (in Inspector) At(ctx context.Context, u *raftfsm.Upstream, withUsers bool,
 func (in Inspector) listGrantees(
 	ctx context.Context, u *raftfsm.Upstream, withUsers bool, p Page, examine func(*subject) *wire.UpstreamAccess,
 ) (wire.AccessReport, error) {
-	report := wire.AccessReport{Items: []*wire.UpstreamAccess{}, Notes: slices.Concat(in.notes(), in.notesAt(u))}
+	report := wire.AccessReport{Items: []*wire.UpstreamAccess{}, Notes: slices.Concat(in.notes(), in.notesAt(u), in.suspensions())}
 	undecided := 0
 	in = in.forManyCallers()
 	for g := range in.grantees(true, withUsers) {

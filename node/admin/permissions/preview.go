@@ -127,6 +127,11 @@ func (c *comparison) compare(who wire.NamedGrantee) {
 		}
 		return
 	}
+	if isMember && c.grant != nil {
+		for _, note := range c.after.suspensionsOf(who.Grantee) {
+			addCaveat(&c.preview, note)
+		}
+	}
 	key := situation{now.audience(c.upstream.Name), then.audience(c.upstream.Name), isMember}
 	r, isKnown := c.results[key]
 	if !isKnown {

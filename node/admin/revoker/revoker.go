@@ -45,7 +45,7 @@ func (n *Revoker) Revoke(ctx context.Context, e Request) (Ended, error) {
 	e.Record.ID = "ad-" + strings.ToLower(rand.Text()[:16])
 	e.Record.Kind = auditrecord.KindAdmin
 	e.Record.Decision = auditrecord.Allowed
-	e.Record.Subject = string(e.Kind) + "/" + e.Subject
+	e.Record.Subject = e.Kind.Noun() + "/" + e.Subject
 	e.Record.Change = cmp.Or(e.Record.Change, "revoke")
 	e.Record.Reason = e.Reason
 	if e.Kind == raftfsm.RevokeUser { // the record is about the revoked user, and By names the administrator

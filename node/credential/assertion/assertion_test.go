@@ -196,6 +196,10 @@ func TestIdentityAssertionsAreSignedOnlyForValidRequests(t *testing.T) {
 		"an emergency stop": {func(f *fixture, _ *Request) {
 			f.state.Must(&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "r", Kind: raftfsm.RevokeUpstream, Subject: "crm"}})
 		}, cluster.ErrRefused},
+		"a suspended agent": {func(f *fixture, _ *Request) {
+			f.state.Must(&raftfsm.PutAgent{Agent: *f.caller.Agent})
+			f.state.Must(&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "r", Kind: raftfsm.SuspendAgent, Subject: f.caller.Agent.Name}})
+		}, cluster.ErrRefused},
 		"no public URL": {func(f *fixture, _ *Request) {
 			f.state.Must(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName}})
 		}, ErrNoIssuer},

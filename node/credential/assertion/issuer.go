@@ -244,6 +244,9 @@ func (i *Issuer) authorize(
 	if err != nil {
 		return identity.Caller{}, err
 	}
+	if err := caller.CheckSuspension(i.Keys.Store.Read()); err != nil {
+		return identity.Caller{}, err
+	}
 	if caller.Paused || !i.MayUse(caller, u, call) {
 		return identity.Caller{}, fmt.Errorf("%s may not use server %s", caller.Agent.Name, u.Name)
 	}

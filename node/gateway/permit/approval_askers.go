@@ -16,7 +16,7 @@ import (
 func (p *Policies) Askers(caller identity.Caller, u *raftfsm.Upstream, tool string) (askers []approval.Asker) {
 	version, view := p.Decider.Current()
 	req := &pipeline.Request{Caller: caller, Began: time.Now(), Upstream: u}
-	if tokenRestriction(req, u) != "" || stopReason(view, u) != "" {
+	if tokenRestriction(req, u) != "" || stopReason(view, u) != "" || caller.CheckSuspension(view) != nil {
 		return nil
 	}
 	query := queryFor(req, u, "", "")

@@ -20,6 +20,9 @@ import (
 func (d *Authorized) authorize(view raftfsm.View) error {
 	req := d.req
 	policies := d.authority.cfg.Policies
+	if err := req.Caller.CheckSuspension(policies.State.Read()); err != nil {
+		return d.Deny(err.Error(), pipeline.AdviceSuspended)
+	}
 	if reason := stopReason(view, req.Upstream); reason != "" {
 		return d.Deny(reason, pipeline.AdviceStopped)
 	}

@@ -21,7 +21,10 @@ func (h *Holder) CheckAccess(grace time.Duration) (validUntil time.Time, err err
 	}
 	if !h.Request.Admin {
 		current, err := h.Policies.Callers.Current(h.Request.Caller, grace)
-		return current.Expires, err
+		if err != nil {
+			return validUntil, err
+		}
+		return current.Expires, current.CheckSuspension(h.Policies.State.Read())
 	}
 	view := h.Policies.State.Read()
 	if token, ok := view.AdminToken(h.Request.Caller.Token); ok && view.AdminTokenRevoked(token) { // the local socket needs no token

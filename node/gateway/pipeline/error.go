@@ -245,6 +245,7 @@ func describe(req *Request, err error) (e *Error) {
 		return known
 	}
 	_, isWithheld := errors.AsType[*redaction.Error](err)
+	_, isSuspended := errors.AsType[*identity.SuspendedError](err)
 	refusal, isChecked := errors.AsType[*check.Error](err)
 	redirect, isRedirect := errors.AsType[*RedirectError](err)
 	switch {
@@ -256,6 +257,8 @@ func describe(req *Request, err error) (e *Error) {
 		}
 	case errors.Is(err, access.ErrStopped):
 		e = Failure(Revoked, mcp.CodeDenied, err.Error()+": an operator has stopped the use of "+subject(req), AdviceStopped)
+	case isSuspended:
+		e = Failure(Revoked, mcp.CodeDenied, err.Error(), AdviceSuspended)
 	case errors.Is(err, access.ErrCredentialRevoked):
 		e = Failure(Revoked, mcp.CodeDenied, err.Error(), "connect the account again, or ask an operator of this gateway")
 	case errors.Is(err, access.ErrNotPermitted):
@@ -331,6 +334,9 @@ func mayExceedHeaderLimit(req *Request, err error) bool {
 
 // AdviceStopped is the advice during an emergency stop.
 const AdviceStopped = "wait until an operator lifts the emergency stop"
+
+// AdviceSuspended is the advice to a suspended agent.
+const AdviceSuspended = "wait until an operator lifts the suspension, and keep the token"
 
 // UpstreamFailure returns the error for a failure of the upstream or of the connection to it.
 func UpstreamFailure(req *Request, cause error, advice string) *Error {

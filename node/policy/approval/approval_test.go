@@ -184,6 +184,18 @@ func TestUsingAnApprovalIsIdempotentButASecondCallCannotReuseIt(t *testing.T) {
 	})
 }
 
+func TestSuspendingAnAgentInvalidatesItsApprovalRequestsPermanently(t *testing.T) {
+	withDesk(t, func(t *testing.T, d desk) {
+		id, _ := d.ask("{}", "leads")
+		asked, _ := d.state.Read().Approval(id)
+		suspension := raftfsm.Revocation{ID: "r", Kind: raftfsm.SuspendAgent, Subject: asked.Agent}
+		d.state.Must(&raftfsm.Revoke{Revocation: suspension}, &raftfsm.Admit{Kind: raftfsm.SuspendAgent, Subject: asked.Agent})
+		if got := d.status(id); got != Void {
+			t.Errorf("the request is %s, want void", got)
+		}
+	})
+}
+
 func TestStoppingAnUpstreamInvalidatesItsApprovalRequestsPermanently(t *testing.T) {
 	withDesk(t, func(t *testing.T, d desk) {
 		id, _ := d.ask("{}", "leads")

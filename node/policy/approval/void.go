@@ -70,6 +70,7 @@ func isVoid(view raftfsm.View, a *raftfsm.Approval, now time.Time) bool {
 	}
 	subjects := []raftfsm.Subject{
 		{Kind: raftfsm.RevokeAgent, ID: a.Agent},
+		{Kind: raftfsm.SuspendAgent, ID: a.Agent},
 		{Kind: raftfsm.RevokeUser, ID: a.User},
 		{Kind: raftfsm.RevokeToken, ID: a.Token},
 		{Kind: raftfsm.RevokeCredential, ID: a.Credential},

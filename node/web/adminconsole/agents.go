@@ -1,6 +1,7 @@
 package adminconsole
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -40,6 +41,7 @@ func agentPage(q *request) error {
 	name := q.Value("name")
 	agent, etag, err := q.api.Get(q.ctx, manifest.KindAgent, name)
 	if client.IsNotFound(err) && name == wire.AgentInteractive { // it needs no resource
+		q.Here = q.agentLink()
 		return q.render("interactive", "Agent "+name, nil)
 	}
 	if err != nil {
@@ -58,6 +60,12 @@ func agentPage(q *request) error {
 	addAccess(q, d, client.AccessQuery{Agent: name, Upstream: q.Value("only")})
 	q.Here = q.agentLink()
 	return q.render("agent", "Agent "+name, d)
+}
+
+// IsSuspendedAgent reports whether an agent that has no resource is suspended. That can be the built-in agent or a deleted one.
+func (q *request) IsSuspendedAgent(name string) (bool, error) {
+	overview, err := q.api.Overview(q.ctx)
+	return slices.Contains(overview.SuspendedAgents, name), err
 }
 
 func setRoles(q *request) error {

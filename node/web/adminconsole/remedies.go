@@ -14,7 +14,7 @@ const (
 	labelSuspend    = "Suspend and block sign-in"
 	labelAdmitUser  = "Allow sign-in again"
 	labelRevokeAll  = "Revoke all its tokens"
-	labelAdmitAgent = "Allow its clients again"
+	labelAdmitAgent = "Allow it again"
 )
 
 // remedy is a command whose task the console can do too.
@@ -34,6 +34,7 @@ var remedies = sync.OnceValue(func() (all []remedy) {
 	add(`admit user`+name, labelAdmitUser, "users/show?id", "users")
 	add(`revoke user`+name, labelSignOut, "users/show?id", "users")
 	add(`admit agent`+name, labelAdmitAgent, "agents/show?name", "agents")
+	add(`suspend agent`+name, "Suspend its calls", "agents/show?name", "agents")
 	add(`revoke agent`+name, labelRevokeAll, "agents/show?name", "agents")
 	add(`admit(?: server`+name+`)?`, "Resume calls", "upstreams/show?name", "upstreams")
 	add(`revoke server`+name, "Stop calls", "upstreams/show?name", "upstreams")

@@ -2,6 +2,7 @@ package adminconsole
 
 import (
 	"net/http"
+	"strings"
 
 	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/admin/tokenref"
@@ -54,5 +55,5 @@ func admit(q *request) error {
 	if err != nil {
 		return err
 	}
-	return q.done(q.Back(), "The block on "+answer.Describe()+" is lifted.")
+	return q.done(q.Back(), strings.TrimSpace("The block on "+answer.Describe()+" is lifted. "+answer.Effect()))
 }

@@ -87,7 +87,7 @@ func (q *request) canChange(k manifest.Kind, name string) bool {
 func (q *request) canRevoke(p url.Values) bool {
 	switch p.Get("kind") {
 	case "agent":
-		return q.team.Owns(manifest.KindAgent, p.Get("id"))
+		return p.Get("suspend") == "" && q.team.Owns(manifest.KindAgent, p.Get("id"))
 	case "token":
 		return q.team.Owns(manifest.KindAgent, p.Get("agent"))
 	case "upstream":

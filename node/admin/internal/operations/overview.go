@@ -64,4 +64,5 @@ func (a *API) addState(o *wire.Overview, v raftfsm.View, now int64) {
 			o.Stopped = append(o.Stopped, u.Name)
 		}
 	}
+	o.SuspendedAgents = slices.Collect(v.SuspendedAgents())
 }

@@ -13,10 +13,11 @@ import (
 // account, and would look like one from their own app.
 func findObstacles(v raftfsm.View, policies policy.Version, call policy.Request) []wire.UserFinding {
 	var p wire.UserProblems
+	addAgentSuspension(&p, v, call.Agent)
 	u, hasUser := v.User(call.User)
 	if hasUser {
 		if refusal := findUserRefusal(v, u, call); len(refusal) > 0 {
-			return refusal // no other remedy helps before this one
+			return append(refusal, p.Findings...) // no other remedy helps before this one
 		}
 		addUserCap(&p, v, u)
 	}

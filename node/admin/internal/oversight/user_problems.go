@@ -41,6 +41,9 @@ func (a *API) serveGetUserProblems(ctx context.Context, in *userInput) (*wire.Us
 	}
 	found := wire.UserProblems{Findings: []wire.UserFinding{}}
 	addAccess(&found, v, u, a.Clock())
+	for _, agent := range v.OwnAgentsOf(u.ID) {
+		addAgentSuspension(&found, v, agent.Name)
+	}
 	addAccounts(&found, v, u, a.Clock())
 	addCaps(&found, v, u)
 	addApprovals(&found, v, u, a.Clock())
@@ -213,6 +216,13 @@ func addUpstreams(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User, usable 
 		if name := upstreamOf(c.Condition); c.NeedsAttention() && slices.Contains(usable, name) {
 			add(p, "upstream", name, fmt.Sprintf("Server %s needs attention (%s): %s.", name, c.State, c.Message), c.Remedy)
 		}
+	}
+}
+
+func addAgentSuspension(p *wire.UserProblems, v raftfsm.View, name string) {
+	if v.IsAgentSuspended(name) {
+		add(p, "access", "", "An operator has suspended agent "+name+", so all calls through it are refused.",
+			"Run `sallyport admit agent "+name+"`.")
 	}
 }
 

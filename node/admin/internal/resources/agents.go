@@ -35,6 +35,9 @@ func (a *API) agents() resource[manifest.Agent] {
 			if exists && old.IsBlocked() && len(next.Clients) > 0 {
 				warnings = append(warnings, "the agent has been revoked: its clients stay suspended until `sallyport admit agent "+next.Name+"`")
 			}
+			if !exists && v.IsAgentSuspended(next.Name) { // a warning at every apply would fail strict pipelines for the whole pause
+				warnings = append(warnings, "the agent is suspended: its calls are refused until `sallyport admit agent "+next.Name+"`")
+			}
 			warnings = append(warnings, releasedClientWarnings(v, &next)...)
 			warnings = append(warnings, ownerWarnings(v, &next)...)
 			warnings = append(warnings, a.selfServiceWarnings(v, &next)...)
@@ -75,6 +78,7 @@ func agentOf(v raftfsm.View, r *raftfsm.Agent) *manifest.Agent {
 	agent := manifest.AgentOf(r)
 	agent.Status.OwnerLeft = wire.Time(v.OwnerLeft(r))
 	agent.Status.Today = lookup.DailyUse(v, raftfsm.CapAgent, r.Name)
+	agent.Status.Suspended = wire.Time(v.AgentSuspensionTime(r.Name))
 	if r.IsBlocked() {
 		agent.Status.Revoked = wire.Time(r.RevokedTime)
 	}
@@ -131,15 +135,24 @@ func (e *edit) noteOwnTokens(before, after raftfsm.View, now int64) {
 	}
 }
 
-// releasedClientWarnings warns if an edit takes clients from a revoked agent, because only its spec.clients keeps them out.
+// releasedClientWarnings warns if an edit takes clients from a revoked or suspended agent, because only its spec.clients keeps them out.
 func releasedClientWarnings(v raftfsm.View, next *raftfsm.Agent) []string {
 	old := v.AgentOrEmpty(next.Name)
 	released := missingFrom(next.Clients, old.Clients)
-	if !old.IsBlocked() || len(released) == 0 {
+	if !holdsClientsBack(v, old) || len(released) == 0 {
 		return nil
 	}
-	return []string{"the agent has been revoked, and this unblocks " + wire.ShortList(released) +
+	state := "is suspended"
+	if old.IsBlocked() {
+		state = "has been revoked"
+	}
+	return []string{"the agent " + state + ", and this unblocks " + wire.ShortList(released) +
 		", through which people can then call with their full rights: keep the entries, or first run `sallyport admit agent " + next.Name + "`"}
+}
+
+// holdsClientsBack reports whether the clients that an agent lists cannot call, because the agent is revoked or suspended.
+func holdsClientsBack(v raftfsm.View, agent *raftfsm.Agent) bool {
+	return agent.IsBlocked() || v.IsAgentSuspended(agent.Name)
 }
 
 // missingFrom returns the entries that a list lacks.

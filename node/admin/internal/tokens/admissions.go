@@ -1,14 +1,12 @@
 package tokens
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"github.com/sallyport-gateway/sallyport/api/manifest"
 	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/admin/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/admin/internal/route"
@@ -17,9 +15,12 @@ import (
 
 type admitInput struct{ Body wire.AdmissionRequest }
 
-// serveAdmit lifts the blocks which never expire: on the clients of a revoked agent, on a user who was
+// serveAdmit lifts the blocks which never expire: on a suspended agent and the clients of a revoked one, on a user who was
 // suspended or mistaken for a deactivated account, and on a stopped upstream.
 func (a *API) serveAdmit(ctx context.Context, in *admitInput) (*wire.Admission, error) {
+	if in.Body.Kind == string(raftfsm.RevokeAgent) {
+		return a.admitAgent(ctx, in.Body.ID)
+	}
 	admitted, err := a.admitAgain(ctx, in.Body)
 	if err != nil {
 		return nil, err
@@ -30,9 +31,6 @@ func (a *API) serveAdmit(ctx context.Context, in *admitInput) (*wire.Admission, 
 func (a *API) admitAgain(ctx context.Context, in wire.AdmissionRequest) (admitted string, err error) {
 	c := route.Action{Method: "admit", Kind: in.Kind, Name: in.ID}
 	switch in.Kind {
-	case string(raftfsm.RevokeAgent):
-		_, err := a.admitAgent(ctx, in.ID)
-		return "agent " + in.ID, err
 	case string(raftfsm.RevokeUser):
 		if !route.Security.Permits(route.Caller(ctx).Role) {
 			return "", huma.Error403Forbidden("admitting a user needs a token of the role " + route.RoleList(route.Security))
@@ -71,41 +69,6 @@ func (a *API) admitUser(ctx context.Context, c route.Action) (admitted string, e
 		return "", huma.Error404NotFound(fmt.Sprintf("%q is not a valid user id: write IDENTITY-PROVIDER#SUBJECT", c.User))
 	}
 	return "user " + c.User + ", who must sign in again", err
-}
-
-// serveAdmitAgent unblocks a revoked agent. Applying the agent's document deliberately does not unblock it,
-// because a pipeline that applies documents automatically would then undo every revocation.
-func (a *API) serveAdmitAgent(ctx context.Context, in *route.NameInput) (*route.GetOutput[manifest.Agent], error) {
-	agent, err := a.admitAgent(ctx, in.Name)
-	if err != nil {
-		return nil, err
-	}
-	return &route.GetOutput[manifest.Agent]{ETag: route.ETag(agent.ModifyIndex), Body: manifest.AgentOf(agent)}, nil
-}
-
-func (a *API) admitAgent(ctx context.Context, name string) (*raftfsm.Agent, error) {
-	var revoked uint64
-	for attempt := 1; ; attempt++ {
-		agent, ok := a.Store.Read().Agent(name)
-		if !ok {
-			return nil, route.ErrNoResource(manifest.KindAgent, name)
-		}
-		if !agent.IsBlocked() {
-			return agent, nil
-		}
-		if revoked = cmp.Or(revoked, agent.RevokedIndex); agent.RevokedIndex != revoked {
-			return nil, huma.Error409Conflict(fmt.Sprintf("the agent %q has just been revoked again: find out why, then repeat the request", name))
-		}
-		command := &raftfsm.PutAgent{Time: a.Now(), Agent: *agent, Expect: &agent.ModifyIndex, Admit: true}
-		_, err := a.Commit(ctx, route.Action{Method: "admit", Kind: "agent", Name: name, Agent: name}, command)
-		if errors.Is(err, raftfsm.ErrConflict) && attempt < route.MaxAttempts {
-			continue
-		}
-		if now, ok := a.Store.Read().Agent(name); ok {
-			agent = now
-		}
-		return agent, err
-	}
 }
 
 // admitPod lets a Kubernetes pod join again after it was blocked as compromised.

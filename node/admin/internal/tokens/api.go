@@ -80,5 +80,5 @@ func (a *API) Register(routes route.Table) {
 		"Lift the block on an agent, a user, an upstream or all upstreams"), a.serveAdmit)
 
 	route.HandleRaw(routes, route.Operation(route.Operators, http.MethodPost, "/v1/agents/{name}/admit", "admitAgent",
-		"Unblock the clients of a revoked agent"), a.serveAdmitAgent)
+		"Lift an agent's suspension, and unblock its clients after a revocation"), a.serveAdmitAgent)
 }

@@ -61,8 +61,8 @@ func (a *API) registerRevocations(routes route.Table) {
 					break
 				}
 				out.Items = append(out.Items, &wire.Revocation{
-					ID: r.ID, Kind: string(r.Kind), Of: r.Subject, Reason: r.Reason, By: r.By, Index: r.CreateIndex, Time: wire.Time(r.CreateTime),
-					Superseded: r.Superseded, Suspend: r.Suspends,
+					ID: r.ID, Kind: r.Kind.Noun(), Of: r.Subject, Reason: r.Reason, By: r.By, Index: r.CreateIndex, Time: wire.Time(r.CreateTime),
+					Superseded: r.Superseded, Suspend: r.Suspends || r.Kind == raftfsm.SuspendAgent,
 				})
 			}
 			return out, nil
@@ -79,6 +79,7 @@ func (a *API) registerRevocations(routes route.Table) {
 		"Revoke a token, an agent, a credential or all access of a user")
 	revoke.Description += " Any admin token may revoke itself." +
 		" The kinds upstream and everything stop calls until they are admitted again." +
+		" With suspend, a user's accounts are set aside for seven days, and an agent keeps its tokens while its calls are refused." +
 		" State committed: every node whose state is fresh enforces the revocation." +
 		" State pending: the confirmed nodes enforce it, and the others will once a majority of voters has committed it." +
 		" State superseded: the subject was granted access again before the commit, so nothing was revoked."
@@ -125,7 +126,7 @@ func (a *API) revoke(ctx context.Context, in wire.RevocationRequest, isSignOut b
 	if err := validateRevocation(in); err != nil {
 		return nil, err
 	}
-	if err := checkSuspension(a.Store.Read(), in); err != nil {
+	if err := checkSuspension(ctx, a.Store.Read(), in); err != nil {
 		return nil, err
 	}
 	subject, agent, ended, err := a.resolveSubject(ctx, in)
@@ -147,10 +148,7 @@ func (a *API) revoke(ctx context.Context, in wire.RevocationRequest, isSignOut b
 	}
 	request.Record.Agent = agent
 	if in.Suspend {
-		request.Suspends = true
-		request.AsideUntil = a.Clock().Add(raftfsm.AsidePeriod).UnixMilli()
-		request.Record.Change = "suspend"
-		ended = suspendedUser(before, subject)
+		request, ended = a.asSuspension(before, request)
 	}
 	if _, ok := before.AdminToken(subject); in.WithIssued || (ok && request.Kind == raftfsm.RevokeToken && !isSignOut) {
 		return a.revokeAdminToken(ctx, request, ended, in.WithIssued)
