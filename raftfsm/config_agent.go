@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"iter"
+	"slices"
 
 	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
@@ -193,7 +194,33 @@ func (m *merge) agents() error {
 		next.ModifyIndex, next.ModifyTime = m.tx.index, m.opts.Time
 		put(m.tx, tableAgents, &next)
 	}
+	for name := range m.current.SuspendedAgents() {
+		m.keepClientsOf(m.current.AgentOrEmpty(name))
+	}
 	return nil
+}
+
+// keepClientsOf gives a suspended agent the clients that it had before the restore, which would otherwise call again as another agent. If
+// the archive lacks the agent, it stays with only those clients.
+func (m *merge) keepClientsOf(now *Agent) {
+	for _, client := range now.Clients {
+		restored := m.tx.view()
+		if holder, ok := restored.AgentOfClient(client); ok {
+			if holder.Name == now.Name {
+				continue
+			}
+			next := *holder
+			next.Clients = slices.DeleteFunc(slices.Clone(holder.Clients), func(id string) bool { return id == client })
+			put(m.tx, tableAgents, &next)
+		}
+		next := Agent{Meta: now.Meta, Name: now.Name, RevokedIndex: now.RevokedIndex, RevokedTime: now.RevokedTime, AdmitIndex: now.AdmitIndex}
+		if archived, ok := restored.Agent(now.Name); ok {
+			next = *archived
+		}
+		next.Clients = append(slices.Clip(next.Clients), client)
+		next.ModifyIndex, next.ModifyTime = m.tx.index, m.opts.Time
+		put(m.tx, tableAgents, &next)
+	}
 }
 
 // agentRevoked reports whether an archived agent was revoked or deleted after the backup, even if it was then created again.

@@ -81,6 +81,31 @@ func TestRestoreKeepsTheSuspensionOfAnAgent(t *testing.T) {
 	restore(t, r, newer, true).wantsSuspendedAgents()
 }
 
+func TestRestoreLeavesASuspendedAgentItsClients(t *testing.T) {
+	r := populated(t)
+	setClients := func(name string, clients ...string) {
+		r.must(&PutAgent{Time: 50, Agent: Agent{Name: name, Clients: clients}})
+	}
+	setClients("Old", "kept")
+	setClients("Other", "moved", "stays")
+	older := snapshotOf(t, r.State)
+	setClients("Other", "stays")
+	setClients("Old", "kept", "added")
+	setClients("New", "moved", "fresh")
+	r.must(agentSuspension("s1", "Old"))
+	r.must(agentSuspension("s2", "New"))
+
+	restored := restore(t, r, older, false).Read()
+	for client, want := range map[string]string{"kept": "Old", "added": "Old", "moved": "New", "fresh": "New", "stays": "Other"} {
+		if agent, ok := restored.AgentOfClient(client); !ok || agent.Name != want {
+			t.Errorf("client %s belongs to %+v, want agent %s", client, agent, want)
+		}
+	}
+	if got := restored.AgentOrEmpty("Other").Clients; !slices.Equal(got, []string{"stays"}) {
+		t.Errorf("the other agent has the clients %q, want only its own", got)
+	}
+}
+
 func TestDelayedSuspensionOfAnAgentYieldsOnlyToALaterAdmission(t *testing.T) {
 	r := populated(t)
 	delayed := agentSuspension("delayed", financeAgent)

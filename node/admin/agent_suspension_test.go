@@ -32,10 +32,18 @@ func TestOnlyOperatorsSuspendAndAdmitAgents(t *testing.T) {
 	b.wants(b.do(wire.RoleOperator, "POST", "/v1/admissions", admission), http.StatusOK, `"liftedSuspension":true`)
 }
 
-func TestEditThatReleasesTheClientsOfASuspendedAgentSaysSo(t *testing.T) {
+func TestNoChangeReleasesTheClientsOfASuspendedAgent(t *testing.T) {
 	const path, client = "/v1/agents/Robot", "https://robot.example/agent.json"
 	b := newBenchAt(t, raftfsm.Level)
-	b.wants(b.put(path, `{"clients":["`+client+`"]}`), http.StatusCreated, "")
+	b.wants(b.put(path, `{}`), http.StatusCreated, "")
+	b.wants(b.put(path, `{"clients":["`+client+`"]}`), http.StatusOK, "")
 	b.wants(b.do(wire.RoleOperator, "POST", wire.PathRevocations, `{"kind":"agent","id":"Robot","suspend":true}`), http.StatusCreated, "")
-	b.wants(b.put(path, `{}`), http.StatusOK, "the agent is suspended, and this unblocks "+client)
+	const refusal = "is suspended, and this would let " + client + " call again"
+	b.wants(b.put(path, `{}`), http.StatusConflict, refusal)
+	b.wants(b.do(wire.RoleOwner, "POST", b.lastRollback(), `{}`), http.StatusConflict, refusal)
+	b.wants(b.do(wire.RoleOwner, "DELETE", path, ""), http.StatusConflict, "its clients")
+	b.wants(b.put(path, `{"clients":["`+client+`","another"]}`), http.StatusOK, "")
+
+	b.wants(b.do(wire.RoleOperator, "POST", path+"/admit", ""), http.StatusOK, "")
+	b.wants(b.put(path, `{}`), http.StatusOK, "")
 }

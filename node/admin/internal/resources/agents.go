@@ -1,6 +1,7 @@
 package resources
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -28,7 +29,9 @@ func (a *API) agents() resource[manifest.Agent] {
 			}
 			return agentOf(v, r), r.ModifyIndex, true
 		},
-		check: checkClientPatterns,
+		check: func(v raftfsm.View, d *manifest.Agent) error {
+			return cmp.Or(checkClientPatterns(v, d), checkSuspendedClientsStay(v, d))
+		},
 		warnings: func(v raftfsm.View, d *manifest.Agent) (warnings []string) {
 			next := d.Record()
 			old, exists := v.Agent(next.Name)
@@ -135,24 +138,26 @@ func (e *edit) noteOwnTokens(before, after raftfsm.View, now int64) {
 	}
 }
 
-// releasedClientWarnings warns if an edit takes clients from a revoked or suspended agent, because only its spec.clients keeps them out.
+// releasedClientWarnings warns if an edit takes clients from a revoked agent, because only its spec.clients keeps them out.
 func releasedClientWarnings(v raftfsm.View, next *raftfsm.Agent) []string {
 	old := v.AgentOrEmpty(next.Name)
 	released := missingFrom(next.Clients, old.Clients)
-	if !holdsClientsBack(v, old) || len(released) == 0 {
+	if !old.IsBlocked() || len(released) == 0 {
 		return nil
 	}
-	state := "is suspended"
-	if old.IsBlocked() {
-		state = "has been revoked"
-	}
-	return []string{"the agent " + state + ", and this unblocks " + wire.ShortList(released) +
+	return []string{"the agent has been revoked, and this unblocks " + wire.ShortList(released) +
 		", through which people can then call with their full rights: keep the entries, or first run `sallyport admit agent " + next.Name + "`"}
 }
 
-// holdsClientsBack reports whether the clients that an agent lists cannot call, because the agent is revoked or suspended.
-func holdsClientsBack(v raftfsm.View, agent *raftfsm.Agent) bool {
-	return agent.IsBlocked() || v.IsAgentSuspended(agent.Name)
+// checkSuspendedClientsStay refuses to take clients from a suspended agent, because they would go on as the built-in agent or as another.
+func checkSuspendedClientsStay(v raftfsm.View, d *manifest.Agent) error {
+	name := d.Metadata.Name
+	released := missingFrom(d.Spec.Clients, v.AgentOrEmpty(name).Clients)
+	if len(released) == 0 || !v.IsAgentSuspended(name) {
+		return nil
+	}
+	return huma.Error409Conflict("agent " + name + " is suspended, and this would let " + wire.ShortList(released) +
+		" call again: keep those entries in spec.clients, or first run `sallyport admit agent " + name + "`")
 }
 
 // missingFrom returns the entries that a list lacks.

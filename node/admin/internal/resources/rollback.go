@@ -183,7 +183,7 @@ func (e *edit) keepRevocations(v raftfsm.View) bool {
 	case *raftfsm.PutAgent:
 		c.Block = e.undoes.Revoked
 		isReleased := func(client string) bool { return !slices.Contains(c.Agent.Clients, client) }
-		return !holdsClientsBack(v, agent) || !slices.ContainsFunc(agent.Clients, isReleased)
+		return !agent.IsBlocked() || !slices.ContainsFunc(agent.Clients, isReleased)
 	case *raftfsm.PutUpstream:
 		c.Renewal = true // a revoked credential stays revoked
 	}
