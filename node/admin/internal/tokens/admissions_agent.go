@@ -36,18 +36,16 @@ func (a *API) admitAgent(ctx context.Context, name string) (*wire.Admission, err
 	if !exists && !isSuspended && name != raftfsm.AgentInteractive {
 		return nil, route.ErrNoResource(manifest.KindAgent, name)
 	}
-	admission := &wire.Admission{Admitted: "agent " + name}
-	var err error
-	if admission.LiftedRevocation, err = a.unblockClients(ctx, name); err != nil {
+	wasBlocked, err := a.unblockClients(ctx, name)
+	if err != nil {
 		return nil, err
 	}
 	if isSuspended {
 		if err := a.liftSuspension(ctx, name); err != nil {
 			return nil, err
 		}
-		admission.LiftedSuspension = true
 	}
-	return admission, nil
+	return &wire.Admission{Admitted: "agent " + name, LiftedSuspension: isSuspended, LiftedRevocation: wasBlocked}, nil
 }
 
 func (a *API) liftSuspension(ctx context.Context, name string) error {
