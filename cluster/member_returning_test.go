@@ -71,7 +71,7 @@ func TestVoterIgnoresARemovalNoticeFromAnEdge(t *testing.T) {
 // The cluster is recovered from one voter. The other two come back with their old data before the operator has removed them, and are
 // restarted whenever they stop, as systemd would do.
 func TestReturningDivergedVotersDoNotStopTheRecoveredVoter_Long(t *testing.T) {
-	for name, level := range map[string]uint16{"upgraded": raftfsm.Level, "compatible with the last release": raftfsm.OldestLevel} {
+	for name, level := range map[string]uint16{"upgraded": raftfsm.Level, "at the oldest level": raftfsm.OldestLevel} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {
 				s.level = level

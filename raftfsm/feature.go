@@ -8,7 +8,8 @@ package raftfsm
 //
 // Only the previous release can hold an upgrade, but features up to ReleasedLevel keep their checks if they decide what is written to the
 // log or how it is applied. Old logs are replayed, and a stopped cluster of an older release serves calls at its old level until every
-// node has started again or been removed. No older program runs then, so tokens, files and requests between nodes need no such check.
+// node has started again or been removed. A node that returns with its old program still applies the log, but need not accept newer
+// tokens or requests.
 type Feature int
 
 // The features, grouped by level. Those of the newest level are described in the table below, in the order in which operators see them.
@@ -38,6 +39,7 @@ const (
 	FeatureRestoreIndex                         // Cluster.RestoreIndex keeps a restore from superseding an uncommitted revocation
 	FeatureFirstGeneration                      // a credential records the generation at which its account was connected
 	FeatureRenewalWindow                        // a credential records its RenewalWindow
+	FeatureUnreadableAttributes                 // an attribute that cannot be read is stored as a marker
 
 	FeatureSignInRefusal            // signing out users whom the identity provider rejects
 	FeatureWithdrawnClaims          // dropping outdated groups and attributes
@@ -58,6 +60,7 @@ const (
 	FeatureTokensWithoutAudience // machine tokens without an audience
 	FeatureProbeSetting          // health probes
 	FeatureEventWebhook          // the event webhook
+	FeatureSecretClass           // redacting secrets
 
 	FeatureSessionsFollowKeys   // moving all open sessions to a new key
 	FeatureRemovedNodeAllowance // knowing that a removed node has stopped
@@ -120,6 +123,7 @@ var features = [featureCount]struct {
 	FeatureRestoreIndex:                 {level: 12},
 	FeatureFirstGeneration:              {level: 12},
 	FeatureRenewalWindow:                {level: 12},
+	FeatureUnreadableAttributes:         {level: 12},
 
 	FeatureSignInRefusal:            {level: 13},
 	FeatureWithdrawnClaims:          {level: 13},
@@ -140,6 +144,7 @@ var features = [featureCount]struct {
 	FeatureTokensWithoutAudience: {level: 14},
 	FeatureProbeSetting:          {level: 14},
 	FeatureEventWebhook:          {level: 14},
+	FeatureSecretClass:           {level: 14},
 
 	FeatureSessionsFollowKeys:   {level: 15},
 	FeatureRemovedNodeAllowance: {level: 15},

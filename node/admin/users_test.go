@@ -216,3 +216,12 @@ func TestUserWithTheLongestSubjectCanBeRevoked(t *testing.T) {
 	revoke := `{"kind":"user","id":"corp#` + strings.Repeat("s", lookup.MaxSubject) + `"}`
 	b.wants(b.do(wire.RoleOperator, "POST", wire.PathRevocations, revoke), http.StatusCreated, "committed")
 }
+
+func TestSecretClassIsRefusedUntilTheUpgradeIsFinished(t *testing.T) {
+	const path, spec = "/v1/redactions/x", `{"classes":["email","secret"]}`
+	held := newBenchAt(t, raftfsm.FeatureSecretClass.Level()-1)
+	held.wants(held.put(path, `{"classes":["email"]}`), http.StatusCreated, "email")
+	held.wants(held.put(path, spec), http.StatusConflict, "needs the upgrade from 0.6.0")
+	b := newBench(t)
+	b.wants(b.put(path, spec), http.StatusCreated, "secret")
+}

@@ -2,6 +2,7 @@ package identity
 
 import (
 	"cmp"
+	"maps"
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/node/identity/issuer"
@@ -72,8 +73,12 @@ func ReadGroups(p *raftfsm.IdentityProvider, t *issuer.Token) GroupsClaim {
 const unreadable = ""
 
 // AttributesToStore returns a token's attributes for raftfsm.User.Claims.
-func AttributesToStore(p *raftfsm.IdentityProvider, t *issuer.Token) map[string]string {
-	return readClaims(t, p.Attributes)
+func AttributesToStore(view raftfsm.View, p *raftfsm.IdentityProvider, t *issuer.Token) map[string]string {
+	attributes := readClaims(t, p.Attributes)
+	if !view.Has(raftfsm.FeatureUnreadableAttributes) { // the previous release would make a tag of the marker
+		maps.DeleteFunc(attributes, func(_, value string) bool { return value == unreadable })
+	}
+	return attributes
 }
 
 // readClaims reads the named claims as text. It leaves out those that are missing, null or empty.

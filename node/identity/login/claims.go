@@ -57,7 +57,7 @@ func (l *Login) identifyUser(ctx context.Context, p *provider, g Granted, nonce 
 	}
 	user = raftfsm.User{
 		ID: raftfsm.UserID(record.Name, subject), IdP: record.Name, Subject: subject, LoginTime: l.now().UnixMilli(),
-		Claims: identity.AttributesToStore(record, token),
+		Claims: identity.AttributesToStore(l.store.Read(), record, token),
 	}
 	user.SetContact(readContact(token, raftfsm.Contact{}))
 	if user.Subject != token.Subject && len(token.Subject) <= maxSubjectBytes {

@@ -38,7 +38,7 @@ func (r refreshedClaims) attributes() map[string]string {
 			attributes[name] = value
 		}
 	}
-	maps.Copy(attributes, identity.AttributesToStore(r.provider, r.token))
+	maps.Copy(attributes, identity.AttributesToStore(r.view, r.provider, r.token))
 	return attributes
 }
 

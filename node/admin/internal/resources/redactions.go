@@ -26,6 +26,10 @@ func (a *API) redactions() resource[manifest.Redaction] {
 			if p := CheckRedaction(old, &next); len(p) > 0 {
 				return plan[manifest.Redaction]{}, p
 			}
+			// An older node would withhold every result to which the redaction applies.
+			if slices.Contains(next.Classes, redaction.ClassSecret) && !v.Has(raftfsm.FeatureSecretClass) {
+				return plan[manifest.Redaction]{}, needsUpgrade(raftfsm.FeatureSecretClass, "the class secret")
+			}
 			if err := a.keepHashKey(old, &next); err != nil {
 				return plan[manifest.Redaction]{}, err
 			}
