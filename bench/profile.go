@@ -24,10 +24,13 @@ var parts = []struct {
 	own      bool // Sallyport's own code, not a library
 	prefixes []string
 }{
-	{"redaction", true, []string{"sallyport/node/policy/redaction."}},
+	{"redaction", true, []string{"sallyport/node/policy/redaction.", "sallyport/internal/keyformat.", "sallyport/internal/textscan."}},
 	{"policy", true, []string{"sallyport/node/policy."}},
-	{"audit", true, []string{"sallyport/node/audit."}},
-	{"authentication", true, []string{"sallyport/node/server.verifyOwnToken", "sallyport/node/identity", "sallyport/node/authserver"}},
+	{"audit", true, []string{"sallyport/node/audit.", "sallyport/api/auditrecord."}},
+	{"authentication", true, []string{
+		"sallyport/node/server.verifyOwnToken", "sallyport/node/identity.", "sallyport/node/identity/issuer.",
+		"sallyport/node/identity/authserver.",
+	}},
 	{"telemetry", false, []string{"sallyport/node/telemetry.", "go.opentelemetry.io/"}},
 	{"HTTP to the upstream", false, []string{
 		"sallyport/transport.(*Call", "sallyport/transport.(*direct", "sallyport/transport.write", "sallyport/transport.checkField",
