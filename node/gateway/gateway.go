@@ -131,7 +131,7 @@ type Gateway struct {
 	authority *permit.Authority
 	limiter   *limit.Limiter
 	catalog   *catalog.Catalog
-	backend   *upstream.Client
+	servers   *upstream.Client
 	proxy     *proxy.Proxy
 	aggregate *aggregate.Aggregate
 }
@@ -152,9 +152,9 @@ func New(cfg Config) *Gateway {
 		limiter: limit.New(cfg.Budget),
 		catalog: catalog.New(),
 	}
-	g.backend = upstream.New(cfg.Transport, cfg.Observer, retries, cfg.Ledger, g.findInputWait, cfg.Version)
+	g.servers = upstream.New(cfg.Transport, cfg.Observer, retries, cfg.Ledger, g.findInputWait, cfg.Version)
 	others := downstream.OtherNodes{Cancel: g.cancelElsewhere, ShareSubscription: g.shareSubscription}
-	g.sessions = downstream.NewSessions(cfg.State, g.sealer, cfg.Monitor, g.backend, cfg.Ledger, others)
+	g.sessions = downstream.NewSessions(cfg.State, g.sealer, cfg.Monitor, g.servers, cfg.Ledger, others)
 	g.streams = downstream.NewStreams(cfg.State, g.sealer, cfg.CatchUp)
 	g.policies = &permit.Policies{State: cfg.State, Decider: cfg.Policies, Callers: cfg.Authenticator, Tools: g.catalog.Tools}
 	g.authority = permit.New(permit.Config{
@@ -168,7 +168,7 @@ func New(cfg Config) *Gateway {
 		State: cfg.State, Policies: g.policies, Redactions: cfg.Redactions, Sealer: g.sealer, Catalog: g.catalog, Reporter: cfg.Tools,
 	}
 	g.aggregate = aggregate.New(g.authority, filters, g.sessions, retries, subrequests{g}, cfg.Turns)
-	g.proxy = proxy.New(g.authority, g.backend, filters, g.sessions, g.aggregate, g.findCall)
+	g.proxy = proxy.New(g.authority, g.servers, filters, g.sessions, g.aggregate, g.findCall)
 	return g
 }
 
@@ -181,7 +181,7 @@ func (g *Gateway) Memory() *budget.Budget { return g.node.Memory }
 // Conditions is a source for health.Registry.Watch.
 func (g *Gateway) Conditions() []health.Condition {
 	return slices.Concat(
-		g.catalog.Tools.Conditions(g.cfg.State.Read()), g.backend.Conditions(), g.sessions.Conditions(), g.node.Memory.Conditions(),
+		g.catalog.Tools.Conditions(g.cfg.State.Read()), g.servers.Conditions(), g.sessions.Conditions(), g.node.Memory.Conditions(),
 		g.aggregate.Conditions(), g.catalog.LeftOut.Conditions(g.cfg.State.Read()),
 	)
 }
@@ -223,9 +223,9 @@ func (g *Gateway) endSessions(ctx context.Context) {
 		view := g.cfg.State.Read()
 		revocations := view.WatchRevocations()
 		changes := tracker.Next(view)
-		g.backend.EndRevokedSessions(changes.With(previous)) // a call may have kept a session last time
+		g.servers.EndRevokedSessions(changes.With(previous)) // a call may have kept a session last time
 		previous = changes
-		g.backend.Sweep(time.Now())
+		g.servers.Sweep(time.Now())
 		pause, cancel := context.WithTimeout(ctx, leaseCheckInterval)
 		_ = revocations.Wait(pause)
 		cancel()
@@ -237,6 +237,6 @@ func (g *Gateway) endSessions(ctx context.Context) {
 
 // Close ends the calls that are waiting for input from their clients, and the sessions at upstreams that no other node could continue.
 func (g *Gateway) Close() {
-	g.backend.Close()
+	g.servers.Close()
 	g.cfg.Checks.Close()
 }

@@ -27,7 +27,7 @@ func (g *Gateway) HandOverSessions(ctx context.Context) {
 	defer cancel()
 	var handing task.ErrGroup
 	handing.SetLimit(maxConcurrentHandOvers)
-	for _, last := range g.backend.PingedSessions() {
+	for _, last := range g.servers.PingedSessions() {
 		handing.Go(func() error { return g.handOver(ctx, *last) })
 	}
 	if err := handing.Wait(); err != nil {

@@ -36,7 +36,7 @@ func (g *Gateway) holderOf(ctx context.Context, req *pipeline.Request) (holder, 
 	switch {
 	case record.State != 0:
 		holder = record.Holder
-	case req.Client.Home != "" && g.backend.MayKeepSessions(req):
+	case req.Client.Home != "" && g.servers.MayKeepSessions(req):
 		holder = g.cfg.Ledger.HomeOf(req)
 	}
 	if holder == g.node.ID {
@@ -49,7 +49,7 @@ func (g *Gateway) holderOf(ctx context.Context, req *pipeline.Request) (holder, 
 // at another node a moment ago. A tool call finds such a record by the conflict of its own write.
 func (g *Gateway) mayMissRecord(req *pipeline.Request, recordID string) bool {
 	opensSession := !req.Session.IsAtUpstream() && req.Client.Home == "" && !req.Is("tools/call")
-	return opensSession && req.IsAboutItem() && g.backend.MayKeepSessions(req) && !g.backend.HasSessionOf(recordID)
+	return opensSession && req.IsAboutItem() && g.servers.MayKeepSessions(req) && !g.servers.HasSessionOf(recordID)
 }
 
 func (g *Gateway) catchUpBriefly(ctx context.Context) {
@@ -100,7 +100,7 @@ func (g *Gateway) withoutHeldSession(req *pipeline.Request) *pipeline.Request {
 // followSessions reacts when any node records or takes over a session: a former holder lets go, and the client's stream begins to listen.
 func (g *Gateway) followSessions(ctx context.Context) {
 	g.cfg.Ledger.Follow(ctx, func(record *raftfsm.ServerSession) {
-		g.backend.LetGo(record.ID)
+		g.servers.LetGo(record.ID)
 		g.aggregate.NoteSession(record)
 	})
 }

@@ -30,7 +30,7 @@ func (g *Gateway) answerMovable(in *inbound, w http.ResponseWriter) error {
 func (g *Gateway) movableScope(ctx context.Context, req *pipeline.Request) move.Scope {
 	isLegacy := req.Session != nil || req.Header.Get(mcp.HeaderVersion) != "" // a modern client names its version only in a POST
 	switch {
-	case g.backend.HoldsState(req), g.sessions.HasSubscriptions(req), g.mayHaveStateInOtherRegions(ctx, req):
+	case g.servers.HoldsState(req), g.sessions.HasSubscriptions(req), g.mayHaveStateInOtherRegions(ctx, req):
 		return move.Nothing
 	case isLegacy && !req.UsesGatewaySession():
 		return move.Calls

@@ -113,7 +113,7 @@ func (g *Gateway) findCall(ctx context.Context, req *pipeline.Request) (isRunnin
 
 // InputWait returns the last moment at which this node has seen a call wait for the client of a session, or the zero time.
 func (g *Gateway) InputWait(clientSession string, callBegan time.Time) (until time.Time) {
-	return g.backend.InputWait(clientSession, callBegan)
+	return g.servers.InputWait(clientSession, callBegan)
 }
 
 // findInputWait implements upstream.FindInputWait.
@@ -125,7 +125,7 @@ func (g *Gateway) findInputWait(ctx context.Context, req *pipeline.Request, call
 }
 
 // StopListening closes the upstream streams that this node has open for a client that has left another node.
-func (g *Gateway) StopListening(clientSession string) { g.backend.StopListening(clientSession) }
+func (g *Gateway) StopListening(clientSession string) { g.servers.StopListening(clientSession) }
 
 // reportDepartureLater arranges to tell the given nodes when the request's client has left, if the request may make them open an upstream
 // session for that client. They cannot notice it themselves, because the client's stream ends at this node.

@@ -41,13 +41,13 @@ func (s subrequests) IsLocal(u *raftfsm.Upstream) bool {
 }
 
 // IsInstalling implements aggregate.Upstreams.
-func (s subrequests) IsInstalling(u *raftfsm.Upstream) bool { return s.backend.IsInstalling(u) }
+func (s subrequests) IsInstalling(u *raftfsm.Upstream) bool { return s.servers.IsInstalling(u) }
 
 // HasOwnSession implements aggregate.Upstreams.
 func (s subrequests) HasOwnSession(req *pipeline.Request, u *raftfsm.Upstream) bool {
 	routed := *req
 	routed.Upstream = u
-	return s.backend.HasOwnSession(&routed)
+	return s.servers.HasOwnSession(&routed)
 }
 
 // HolderOf implements aggregate.Upstreams.

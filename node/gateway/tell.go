@@ -105,7 +105,7 @@ func (g *Gateway) gatherSessionsToEnd(ctx context.Context, req *pipeline.Request
 	var continuing task.WaitGroup
 	for _, record := range g.cfg.Ledger.RecordsOf(req) {
 		isOwn := record.Holder == g.node.ID
-		isForgotten := isOwn && !g.backend.HasSessionOf(record.ID)
+		isForgotten := isOwn && !g.servers.HasSessionOf(record.ID)
 		isAbandoned := !isOwn && !req.Client.IsForwarded && !slices.Contains(told, record.Holder)
 		if record.State == raftfsm.SessionOpen && (isForgotten || isAbandoned) {
 			continuing.Go(func() { g.listInSession(ctx, req, record) })

@@ -142,7 +142,7 @@ func (g *Gateway) ListTools(ctx context.Context, name, adminTokenID string) ([]m
 	tools, err := g.aggregate.FetchTools(ctx, req, u)
 	if err != nil && ctx.Err() != nil {
 		cause := pipeline.ErrTimeout
-		if g.backend.IsInstalling(u) {
+		if g.servers.IsInstalling(u) {
 			cause = aggregate.ErrInstalling
 		}
 		err = pipeline.UpstreamFailure(&pipeline.Request{Upstream: u}, cause, "")

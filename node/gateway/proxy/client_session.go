@@ -36,11 +36,11 @@ func (p permitted) passCancellation(ctx context.Context, req *pipeline.Request, 
 
 // post sends a notification or a response in the session of req.
 func (p permitted) post(ctx context.Context, req *pipeline.Request, body []byte) error {
-	replacement, err := p.backend.Replacement(ctx, p.permit)
+	replacement, err := p.servers.Replacement(ctx, p.permit)
 	if err != nil {
 		return err
 	}
-	resp, err := p.backend.Do(ctx, p.permit, p.ownRequest(req, replacement, req.Method(), body))
+	resp, err := p.servers.Do(ctx, p.permit, p.ownRequest(req, replacement, req.Method(), body))
 	if err != nil {
 		return err
 	}
@@ -51,8 +51,8 @@ func (p permitted) post(ctx context.Context, req *pipeline.Request, body []byte)
 // replaceSession makes the client's further requests use a session that the gateway opens. previous is an earlier replacement, or nil.
 // It closes the client's streams of the lost session, which the upstream may keep open, and reports whether there were any.
 func (p permitted) replaceSession(req *pipeline.Request, previous *upstream.Session) (hadStream bool) {
-	p.backend.UntrackSession(req)
-	p.backend.Replace(req.Client.SessionName, previous)
+	p.servers.UntrackSession(req)
+	p.servers.Replace(req.Client.SessionName, previous)
 	return p.streams.close(req.Client.SessionName, previous)
 }
 
@@ -71,7 +71,7 @@ func (p permitted) inSession(out upstream.Request, req *pipeline.Request, replac
 	}
 	if req.Session.IsAtUpstream() {
 		out.Header.Set(mcp.HeaderSession, req.Session.UpstreamID)
-		out.Cookies = p.backend.TrackSession(p.permit, req.Session)
+		out.Cookies = p.servers.TrackSession(p.permit, req.Session)
 	}
 	return out
 }

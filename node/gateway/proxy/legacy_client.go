@@ -39,7 +39,7 @@ func (p permitted) legacyToModern(ctx context.Context, req *pipeline.Request, ou
 	if err != nil {
 		return err
 	}
-	if err := p.backend.Admit(ctx, p.permit, nil); err != nil {
+	if err := p.servers.Admit(ctx, p.permit, nil); err != nil {
 		return err
 	}
 	if req.Is("tools/call") {
@@ -77,7 +77,7 @@ func (p permitted) callModern(
 	call := upstream.ModernRequest(envelope, id, req.Message.Method, params)
 	call.IsCall = true
 	p.setParamHeaders(call.Header, req)
-	resp, err := p.backend.Do(ctx, p.permit, call)
+	resp, err := p.servers.Do(ctx, p.permit, call)
 	if err != nil {
 		return nil, err
 	}
@@ -174,7 +174,7 @@ func (p permitted) legacyToLegacy(ctx context.Context, req *pipeline.Request, ou
 		}
 		return params, nil
 	}
-	return p.backend.Call(ctx, p.permit, req.SessionState.Level, "", buildParams, func(x *upstream.Exchange) error {
+	return p.servers.Call(ctx, p.permit, req.SessionState.Level, "", buildParams, func(x *upstream.Exchange) error {
 		return p.deliverToLegacy(x, req, &f, out)
 	})
 }

@@ -56,14 +56,14 @@ func (p permitted) modernToLegacy(ctx context.Context, req *pipeline.Request, ou
 		}
 		return params.Set("cursor", mcp.Quote(cursor)), nil
 	}
-	return p.backend.Call(ctx, p.permit, logLevel, cursor, buildParams, func(x *upstream.Exchange) error {
+	return p.servers.Call(ctx, p.permit, logLevel, cursor, buildParams, func(x *upstream.Exchange) error {
 		return p.deliverToModern(x, req, &f, out)
 	})
 }
 
 // discoverFromSession serves server/discover, which a session-based upstream does not have, from a pooled session.
 func (p permitted) discoverFromSession(ctx context.Context, req *pipeline.Request, f *filter.Filter, out *pipeline.Response) error {
-	initialized, err := p.backend.InitializeResult(ctx, p.permit)
+	initialized, err := p.servers.InitializeResult(ctx, p.permit)
 	if err != nil {
 		return err
 	}
@@ -79,8 +79,8 @@ func (p permitted) discoverFromSession(ctx context.Context, req *pipeline.Reques
 
 // listenInSession serves subscriptions/listen from a pooled session, and then from each session that replaces it.
 func (p permitted) listenInSession(ctx context.Context, req *pipeline.Request, f *filter.Filter, out *pipeline.Response) error {
-	s, err := p.backend.Session(ctx, p.permit)
-	for ; s != nil; s = p.backend.Successor(err) {
+	s, err := p.servers.Session(ctx, p.permit)
+	for ; s != nil; s = p.servers.Successor(err) {
 		err = p.relaySubscription(ctx, s, req, f, out)
 	}
 	return err
@@ -189,7 +189,7 @@ func (p permitted) suspend(x *upstream.Exchange, question *mcp.Message, req *pip
 	at := pipeline.Location{Node: req.Node.ID, Key: rand.Text()}
 	state, err := p.filters.Sealer.SealLocation(req, at)
 	if err == nil {
-		err = p.backend.Suspend(at.Key, x, question)
+		err = p.servers.Suspend(at.Key, x, question)
 	}
 	if err != nil {
 		x.End()
@@ -209,7 +209,7 @@ func (p permitted) resume(ctx context.Context, req *pipeline.Request, f *filter.
 	if err := p.permit.Delivery().Begin(); err != nil { // the client's earlier request has already reached the upstream
 		return err
 	}
-	x, ok := p.backend.Resume(ctx, at.Key)
+	x, ok := p.servers.Resume(ctx, at.Key)
 	if !ok {
 		return pipeline.Invalid(
 			mcp.CodeInvalidParams, "the server no longer waits for this input, and a new call must have no requestState or inputResponses",

@@ -64,7 +64,7 @@ func (p permitted) learnTool(ctx context.Context, req *pipeline.Request) {
 	}
 	id := jsontext.Value(`"tools"`)
 	_ = mcp.ReadPages(ctx, pipeline.MaxList, func(ctx context.Context, cursor string) (string, int, error) {
-		m, _, err := p.backend.Ask(ctx, p.permit, id, upstream.ModernRequest(req.Envelope(), id, "tools/list", mcp.PageParams(cursor)))
+		m, _, err := p.servers.Ask(ctx, p.permit, id, upstream.ModernRequest(req.Envelope(), id, "tools/list", mcp.PageParams(cursor)))
 		if err != nil {
 			return "", 0, err
 		}

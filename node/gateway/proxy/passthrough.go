@@ -31,7 +31,7 @@ var acceptBoth = []string{"application/json, text/event-stream"}
 // passThrough forwards a request without translation, when client and upstream are both stateless or both session-based.
 func (p permitted) passThrough(ctx context.Context, req *pipeline.Request, out *pipeline.Response) error {
 	if req.Is("subscriptions/listen") && upstream.CanShare(req.Message) {
-		in, leave := p.backend.ListenShared(ctx, p.permit, req.Message)
+		in, leave := p.servers.ListenShared(ctx, p.permit, req.Message)
 		defer leave()
 		return p.passEvents(ctx, in, req, out)
 	}
@@ -52,7 +52,7 @@ func (p permitted) passThrough(ctx context.Context, req *pipeline.Request, out *
 		}
 	}
 	if req.Session.IsAtUpstream() && req.Message != nil && req.Message.Kind == mcp.Response {
-		p.backend.EndInputWait(req, req.Message.ID)
+		p.servers.EndInputWait(req, req.Message.ID)
 		defer p.accepting.Begin(req.Client.SessionName)()
 	}
 	resp, replacement, err := p.sendInClientSession(ctx, req, body, resumed.UpstreamID)
@@ -62,7 +62,7 @@ func (p permitted) passThrough(ctx context.Context, req *pipeline.Request, out *
 	p.replacement = replacement
 	defer upstream.Discard(resp)
 	if req.Is("initialize") && resp.StatusCode != http.StatusOK {
-		p.backend.ForgetEras(req)
+		p.servers.ForgetEras(req)
 	}
 	if err := upstream.CheckResponse(resp); err != nil {
 		return err
@@ -77,11 +77,11 @@ func (p permitted) passThrough(ctx context.Context, req *pipeline.Request, out *
 			return err
 		}
 		out.SetSession(sealed)
-		p.backend.TrackSession(p.permit, &session)
+		p.servers.TrackSession(p.permit, &session)
 	}
 	switch {
 	case req.Is("initialize"):
-		return p.backend.ExplainRefusal(ctx, p.permit, p.passResponse(ctx, resp, req, out))
+		return p.servers.ExplainRefusal(ctx, p.permit, p.passResponse(ctx, resp, req, out))
 	case req.WantsResponse():
 		return p.passResponse(ctx, resp, req, out)
 	case req.HTTPMethod == http.MethodGet && upstream.IsEventStream(resp):
@@ -115,9 +115,9 @@ func (p permitted) sendInClientSession(
 	ctx context.Context, req *pipeline.Request, body buffer.Spliced, lastEvent string,
 ) (*http.Response, *upstream.Session, error) {
 	for isRetry := false; ; isRetry = true {
-		replacement, err := p.backend.Replacement(ctx, p.permit)
+		replacement, err := p.servers.Replacement(ctx, p.permit)
 		if err == nil && (replacement != nil || req.Modern) {
-			err = p.backend.Admit(ctx, p.permit, replacement)
+			err = p.servers.Admit(ctx, p.permit, replacement)
 		}
 		if err != nil {
 			return nil, nil, err
@@ -131,11 +131,11 @@ func (p permitted) sendInClientSession(
 		if req.WantsResponse() {
 			out.ID = req.IDs().Upstream
 		}
-		resp, err := p.backend.Do(ctx, p.permit, p.inSession(out, req, replacement))
+		resp, err := p.servers.Do(ctx, p.permit, p.inSession(out, req, replacement))
 		clear(header)
 		p.headers.Put(header)
 		if err == nil {
-			p.backend.PingIfAsked(req, replacement, resp.Header)
+			p.servers.PingIfAsked(req, replacement, resp.Header)
 		}
 		if err != nil || !req.Session.IsAtUpstream() || req.HTTPMethod == http.MethodDelete {
 			return resp, replacement, err
@@ -148,7 +148,7 @@ func (p permitted) sendInClientSession(
 			return p.ownRequest(req, replacement, "ping", mcp.RequestBody(id, "ping", nil))
 		}
 		isRefused := upstream.RefusesSession(resp)
-		gone, mayHaveRun := p.backend.IsSessionGone(ctx, p.permit, resp, id, ping)
+		gone, mayHaveRun := p.servers.IsSessionGone(ctx, p.permit, resp, id, ping)
 		if !gone {
 			return resp, replacement, nil
 		}
@@ -164,7 +164,7 @@ func (p permitted) sendInClientSession(
 			return resp, replacement, nil
 		}
 		// The session exists, so the 404 only means that the upstream has no GET stream.
-		if req.HTTPMethod == http.MethodGet && !isRefused && p.backend.IsSessionAlive(ctx, p.permit, ping) {
+		if req.HTTPMethod == http.MethodGet && !isRefused && p.servers.IsSessionAlive(ctx, p.permit, ping) {
 			resp.StatusCode = http.StatusMethodNotAllowed
 			return resp, replacement, nil
 		}
@@ -252,7 +252,7 @@ func (p permitted) passEvents(ctx context.Context, in upstream.Stream, req *pipe
 	}
 	err := deliver(from, &f, out, func(e upstream.Event, m *mcp.Message) (done bool, err error) {
 		if m != nil && from.isLongLived && req.Session.IsAtUpstream() {
-			p.backend.NoteStreamMessage(req, m)
+			p.servers.NoteStreamMessage(req, m)
 		}
 		switch {
 		case m == nil:
@@ -349,7 +349,7 @@ func (p permitted) passStatus(status int, req *pipeline.Request, out *pipeline.R
 	case req.HTTPMethod != http.MethodDelete:
 		return out.Accept()
 	case req.Session.IsAtUpstream():
-		p.backend.UntrackSession(req)
+		p.servers.UntrackSession(req)
 		p.sessions.End(req) // remember that the client ended the session, so that the gateway does not open a replacement for it
 	}
 	return out.Reply(http.StatusNoContent, nil)

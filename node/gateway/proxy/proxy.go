@@ -41,7 +41,7 @@ type Catalog interface {
 // Proxy is the pipeline.Handler for the upstreams whose credentials this node may open.
 type Proxy struct {
 	authority *permit.Authority
-	backend   *upstream.Client
+	servers   *upstream.Client
 	filters   *filter.Config
 	sessions  *downstream.Sessions
 	catalog   Catalog
@@ -57,7 +57,7 @@ type Proxy struct {
 func New(
 	authority *permit.Authority, client *upstream.Client, filters *filter.Config, sessions *downstream.Sessions, tools Catalog, find FindCall,
 ) *Proxy {
-	p := &Proxy{authority: authority, backend: client, filters: filters, sessions: sessions, catalog: tools, findCall: find}
+	p := &Proxy{authority: authority, servers: client, filters: filters, sessions: sessions, catalog: tools, findCall: find}
 	p.copiers.New = func() any { return new(copier) }
 	p.headers.New = func() any { return http.Header{} }
 	return p
@@ -130,7 +130,7 @@ func (p *Proxy) Handle(ctx context.Context, req *pipeline.Request, out *pipeline
 // answers its lists from then on.
 func (p *Proxy) markShared(req *pipeline.Request) *pipeline.Request {
 	isWatcher := req.Watch != nil && (catalog.IsCacheable(req) || (req.Is("subscriptions/listen") && upstream.CanShare(req.Message)))
-	if !isWatcher && (!req.IsForAggregate() || !catalog.IsCacheable(req) || p.backend.HasOwnSession(req)) {
+	if !isWatcher && (!req.IsForAggregate() || !catalog.IsCacheable(req) || p.servers.HasOwnSession(req)) {
 		return req
 	}
 	shared := *req
@@ -141,7 +141,7 @@ func (p *Proxy) markShared(req *pipeline.Request) *pipeline.Request {
 // noteServed updates the catalog after a request has reached the upstream.
 func (p *Proxy) noteServed(req *pipeline.Request, out *pipeline.Response, granted *permit.Permit) {
 	if req.Prefixed {
-		p.catalog.NoteCall(req, p.backend.HasOwnSession(req))
+		p.catalog.NoteCall(req, p.servers.HasOwnSession(req))
 	}
 	if req.IsShared && catalog.UsesReplies(req) && out.Outcome.Code == strconv.Itoa(mcp.CodeMethodNotFound) {
 		f := p.filters.For(req, nil, granted)
@@ -178,7 +178,7 @@ func (p *Proxy) foreseeRefusal(
 	if !isReviewed {
 		return nil
 	}
-	eras, areErasKnown := p.backend.KnownEras(req)
+	eras, areErasKnown := p.servers.KnownEras(req)
 	_, isResumed := p.filters.Sealer.Continues(req)
 	var err error
 	switch {
@@ -190,7 +190,7 @@ func (p *Proxy) foreseeRefusal(
 		f := p.filters.For(req, nil, nil)
 		_, err = f.UpstreamParams()
 	}
-	return cmp.Or(err, p.checkParamHeaders(req), p.backend.CheckArguments(req), p.backend.CheckReachable(req.Upstream))
+	return cmp.Or(err, p.checkParamHeaders(req), p.servers.CheckArguments(req), p.servers.CheckReachable(req.Upstream))
 }
 
 // learnHints lists the upstream's tools first if the policies need the annotations of the called tool, so that the decision does not depend
@@ -246,7 +246,7 @@ type permitted struct {
 
 // Handle implements pipeline.Handler. It chooses a translation according to the kinds of MCP that the client and the upstream speak.
 func (p permitted) Handle(ctx context.Context, req *pipeline.Request, out *pipeline.Response) error {
-	eras, err := p.backend.Eras(ctx, p.permit)
+	eras, err := p.servers.Eras(ctx, p.permit)
 	switch {
 	case err != nil:
 		return err
