@@ -27,7 +27,7 @@ func (c *Client) Discover(ctx context.Context, r wire.DiscoveryRequest) (wire.Di
 	}
 	found, err := fetch[wire.Discovery](ctx, c, request{method: http.MethodPost, path: "/v1/discovery", body: body})
 	if len(r.Regions) > 0 && isUnknownField(err, "regions") {
-		// A leader of 0.6.0 contacts the server itself, as any leader does until the upgrade is finished.
+		// A leader of 0.6.0 contacts the server itself.
 		r.Regions = nil
 		return c.Discover(ctx, r)
 	}

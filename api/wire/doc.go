@@ -1,5 +1,4 @@
-// Package wire has the paths, requests and responses of the admin API, and the few types that a node exchanges with its API. Clients
-// need nothing else of the API.
+// Package wire has the paths, requests and responses of the admin API.
 //
 // The OpenAPI description is generated from these types, and takes the names of its schemas from them. So renaming one breaks generated
 // clients.

@@ -12,7 +12,8 @@
 //	internal/oversight    users, groups, access, approvals, audit, usage and tool reports
 //
 // Beside them, permissions answers who may use what and plans how to give and remove access, references finds names that match nothing,
-// offline checks files, revoker carries out revocations, and bundle packs support bundles. The requests and responses are in api/wire.
+// offline checks files, revoker carries out revocations, and bundle packs support bundles. backups verifies archives, tokenref names a
+// token without disclosing it, and convert copies a node's types into those of api/wire, which has the requests and responses.
 //
 // The tests that go through HTTP are here, because most of them need several parts.
 package admin

@@ -33,7 +33,7 @@ type toolListRequest struct {
 
 type toolList struct {
 	Tools []admin.ListedTool `json:"tools,omitempty"`
-	// Refusal accompanies an error: see wire.RefusedListError.
+	// Refusal accompanies an error: see admin.RefusedListError.
 	Refusal string `json:"refusal,omitempty"`
 	// LacksAccount accompanies an error: the administrator must connect an account, or sign in again.
 	LacksAccount bool `json:"lacksAccount,omitempty"`

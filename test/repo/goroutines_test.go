@@ -13,7 +13,10 @@ import (
 
 // contained lists the folders whose code handles untrusted input for many callers. Their goroutines must recover from panics, so that one
 // bad request cannot crash the process.
-var contained = []string{"api", "node", "cluster", "transport", "cmd/sallyport/host", "internal/health"}
+var contained = []string{
+	"api", "node", "cluster", "transport", "cmd/sallyport/host", "internal/health", "internal/restapi",
+	"internal/keyformat", "internal/textscan", "internal/workloadclaim",
+}
 
 // raftsOwn lists the path prefixes of the Raft code. Its goroutines need not recover from panics, because the node must stop after one.
 var raftsOwn = []string{"cluster/raft_", "cluster/raftnet/", "cluster/storage/"}

@@ -181,7 +181,7 @@ func TestManualResourcesAreValid(t *testing.T) {
 func TestTroubleshootingQuotesRealMessages(t *testing.T) {
 	var source strings.Builder
 	root := os.DirFS(repository)
-	for _, dir := range []string{"cmd", "node", "internal/mcp", "cluster", "raftfsm"} {
+	for _, dir := range []string{"api", "cmd", "node", "internal/mcp", "cluster", "raftfsm"} {
 		err := fs.WalkDir(root, dir, func(path string, _ fs.DirEntry, err error) error {
 			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 				return err

@@ -29,7 +29,7 @@ func exportUsage(q *request) error {
 // visibleUsage reads only the tables that the reader may see.
 type visibleUsage struct{ q *request }
 
-// Usage implements client.UsageSource.
+// Usage implements wire.UsageSource.
 func (v visibleUsage) Usage(ctx context.Context, query wire.UsageQuery) (wire.Usage, error) {
 	if why := v.q.whyNotUsage(query); why != "" {
 		return wire.Usage{}, &wire.Error{Status: http.StatusForbidden, Detail: why}
