@@ -55,6 +55,8 @@ func (r *relay) listen(ctx context.Context, state sessionState) {
 			return // the server offers no GET stream
 		case errors.Is(err, errNoResponse), isTransient(resp):
 			r.log.Debug("the stream for server messages ended; reopening it", "error", err)
+		case resp.StatusCode == http.StatusForbidden: // an operator can lift a suspension or an emergency stop
+			r.log.Debug("the stream for server messages was refused; asking again later", "error", err)
 		default:
 			r.log.Warn("continuing without a stream for server messages", "error", err)
 			return

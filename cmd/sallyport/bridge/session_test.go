@@ -327,6 +327,26 @@ func TestRelayReopensABrokenStreamWithoutWaitingForTheRetryDelay(t *testing.T) {
 	client.end()
 }
 
+func TestRelayAsksAgainForAStreamThatWasForbidden(t *testing.T) {
+	t.Parallel()
+	var streams atomic.Int32
+	node := legacyNode(t, func(w http.ResponseWriter, r *http.Request, _ message) {
+		switch {
+		case r.Method != http.MethodGet:
+			w.WriteHeader(http.StatusAccepted)
+		case streams.Add(1) == 1:
+			w.WriteHeader(http.StatusForbidden)
+		default:
+			answerStream(w, "data: {\"jsonrpc\":\"2.0\",\"method\":\"notifications/again\"}\n\n")
+			<-r.Context().Done()
+		}
+	})
+	client := connect(t, node.URL)
+	client.initialize()
+	client.expect(`{"jsonrpc":"2.0","method":"notifications/again"}`)
+	client.end()
+}
+
 func TestRelayReopensTheNotificationStreamAfterItsSessionIsLost(t *testing.T) {
 	seen := newJournal()
 	var streams atomic.Int32
