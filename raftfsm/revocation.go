@@ -294,11 +294,15 @@ func (v View) Revoked(kind SubjectKind, id string, since uint64) bool {
 }
 
 func (v View) hasPendingRevocation(s Subject) bool {
-	if v.version.ending == nil || len(*v.version.ending) == 0 {
+	if !v.hasPendingRevocations() {
 		return false
 	}
 	_, ending := (*v.version.ending)[s]
 	return ending
+}
+
+func (v View) hasPendingRevocations() bool {
+	return v.version.ending != nil && len(*v.version.ending) > 0
 }
 
 // revokedIndex returns the log index of the subject's latest revocation, 0 if there was none, or Now for a token that no longer exists.

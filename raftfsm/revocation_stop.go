@@ -97,6 +97,9 @@ func (v View) Stopped(upstream string) (SubjectKind, bool) {
 	return "", false
 }
 
+// MayHaveStops is false if no call is stopped, which spares the callers their lookups.
+func (v View) MayHaveStops() bool { return v.hasStop || v.hasPendingRevocations() }
+
 // IsAgentSuspended reports whether the calls of an agent are stopped, even if that is not committed yet.
 func (v View) IsAgentSuspended(name string) bool { return v.isStopped(Subject{SuspendAgent, name}) }
 

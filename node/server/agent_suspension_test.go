@@ -104,6 +104,22 @@ func TestEditorStaysSignedInWhileTheBuiltInAgentIsSuspended(t *testing.T) {
 	c.assertAllowed("notes", renewed)
 }
 
+func TestSuspensionReachesAnAppThatWasListedAfterItsSignIn(t *testing.T) {
+	t.Parallel()
+	f := launch(t)
+	c := newCallers(t, f)
+	c.apply("Policy", "policies/users", `{"cedar":"permit(principal, action, resource);"}`)
+	editor, other := c.newApp(f), c.newApp(f)
+	access, _ := editor.redeem(f, "", editor.code(c.browse()), nil)
+	othersAccess, _ := other.redeem(f, "", other.code(c.browse()), nil)
+
+	c.apply("Agent", "agents/Editor", `{"clients":["`+editor.id+`"]}`)
+	f.suspendAgent("Editor")
+	resp, body := c.callTool(f, "notes", access)
+	assertResponse(t, resp, body, http.StatusOK, 1001, "an operator has suspended agent Editor")
+	c.assertAllowed("notes", othersAccess)
+}
+
 func TestConsoleSuspendsAgentsWithAndWithoutAResource(t *testing.T) {
 	t.Parallel()
 	site := newFormSite(t)
