@@ -213,6 +213,10 @@ func testRenewalContinuesWithTheNextLeader(t *testing.T, p *people, g group) {
 	}
 	p.assertServed(alice.Token)
 	p.at.configure(func(i *issuer) { i.Lifetime = 3600 })
+	g.b.waitFor("a lasting token, so that no refresh overlaps the next test", func() bool {
+		c, _ := g.b.cluster.Read().Credential("crm:user/corp#alice")
+		return time.Until(time.UnixMilli(c.ExpireTime)) > time.Minute
+	})
 	g.b.transferLeadership(g.b, g.a)
 	p.at.assertNoTokenReused()
 }
