@@ -51,9 +51,13 @@ func (c *Client) getBackup(ctx context.Context, w io.Writer, verify wire.BackupV
 		return wire.BackupMeta{}, err
 	}
 	defer resp.Body.Close()
-	meta, err := verify(bufio.NewReaderSize(io.TeeReader(resp.Body, w), 256<<10))
+	archive := io.TeeReader(resp.Body, w)
+	meta, err := verify(bufio.NewReaderSize(archive, 256<<10))
 	if err != nil {
 		return meta, fmt.Errorf("verify the downloaded backup: %w", err)
+	}
+	if _, err := io.Copy(io.Discard, archive); err != nil { // a verifier that stops early must not cut the backup
+		return meta, fmt.Errorf("download the backup: %w", err)
 	}
 	return meta, nil
 }

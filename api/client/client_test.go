@@ -184,3 +184,13 @@ func TestNilTransportIsTheDefault(t *testing.T) {
 		t.Errorf("List = %v, %v, want one server", servers, err)
 	}
 }
+
+func TestBackupIsWholeEvenIfItsVerifierReadsNothing(t *testing.T) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "archive") }))
+	defer node.Close()
+	var saved strings.Builder
+	trust := func(io.Reader) (wire.BackupMeta, error) { return wire.BackupMeta{}, nil }
+	if _, err := New(node.URL, crypto.Secret{}, nil).SaveBackup(t.Context(), &saved, trust); err != nil || saved.String() != "archive" {
+		t.Errorf("saved %q, %v, want the whole archive", saved.String(), err)
+	}
+}
