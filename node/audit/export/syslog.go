@@ -35,6 +35,7 @@ const (
 type syslog struct {
 	scheme, address, node string
 	tls                   tlsFiles
+	refusalWait           time.Duration
 
 	conn             net.Conn   // nil before the first send, and after confirm or close
 	ended            chan error // receives the error that ends reading from conn: nil if the server closed it in order
@@ -47,7 +48,7 @@ type syslog struct {
 }
 
 func newSyslog(u *url.URL, node string, log *slog.Logger) (*syslog, error) {
-	s := &syslog{scheme: strings.TrimPrefix(u.Scheme, "syslog+"), address: u.Host, node: node}
+	s := &syslog{scheme: strings.TrimPrefix(u.Scheme, "syslog+"), address: u.Host, node: node, refusalWait: refusalWait}
 	if u.Port() == "" {
 		port := map[string]string{"udp": "514", "tcp": "514", "tls": "6514"}[s.scheme]
 		s.address = net.JoinHostPort(u.Hostname(), port)
@@ -183,7 +184,7 @@ func (s *syslog) finish(ctx context.Context) error {
 	select {
 	case err := <-s.ended:
 		return s.endedEarly(err)
-	case <-time.After(time.Until(s.lastWrite.Add(refusalWait + s.delay))):
+	case <-time.After(time.Until(s.lastWrite.Add(s.refusalWait + s.delay))):
 	}
 	if len(s.ended) > 0 { // select chooses at random if both have happened
 		return s.endedEarly(<-s.ended)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -79,6 +80,7 @@ func TestSyslogDoesNotBlameALongRecordForAnOutage(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	e := f.exporter("syslog+tcp://" + serveConnections(t, nil, func(net.Conn) {}))
+	e.sink.(*syslog).refusalWait = time.Minute // a stall of the test's server must not look like a connection that stays open
 	f.writeLong("long")
 	for range 3 {
 		if err := e.deliver(t.Context()); err == nil || strings.Contains(err.Error(), "too long") {
