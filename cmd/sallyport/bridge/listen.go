@@ -26,7 +26,7 @@ const (
 // session continues if it cannot be opened.
 func (r *relay) listen(ctx context.Context, state sessionState) {
 	var at cursor
-	opened := false
+	opened, wasForbidden := false, false
 	for failures := 0; ctx.Err() == nil; failures++ {
 		if failures > 0 && retry.Sleep(ctx, at.reopenDelay(failures)) != nil {
 			return
@@ -56,11 +56,14 @@ func (r *relay) listen(ctx context.Context, state sessionState) {
 		case errors.Is(err, errNoResponse), isTransient(resp):
 			r.log.Debug("the stream for server messages ended; reopening it", "error", err)
 		case resp.StatusCode == http.StatusForbidden: // an operator can lift a suspension or an emergency stop
-			r.log.Debug("the stream for server messages was refused; asking again later", "error", err)
+			if !wasForbidden {
+				r.log.Warn("the stream for server messages was refused; asking again later", "error", err)
+			}
 		default:
 			r.log.Warn("continuing without a stream for server messages", "error", err)
 			return
 		}
+		wasForbidden = resp.StatusCode == http.StatusForbidden
 		if at.progressed {
 			failures = 0
 		}
