@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 func load(t *testing.T, file string, environ []string, args ...string) (Node, error) {
@@ -201,5 +203,11 @@ func TestKeyURIDefaultsToAFileInTheDataDirectory(t *testing.T) {
 	}
 	if got := (Node{DataDir: "d", Key: "file:k"}).KeyURI(); got != "file:k" {
 		t.Errorf("KeyURI = %s, want file:k", got)
+	}
+}
+
+func TestPreviousReleaseHasTheReleasedLevel(t *testing.T) {
+	if want := raftfsm.ReleaseOf(raftfsm.ReleasedLevel); PreviousRelease != want {
+		t.Errorf("PreviousRelease = %s, want %s", PreviousRelease, want)
 	}
 }
