@@ -27,7 +27,7 @@ func (c Caller) CheckSuspension(view raftfsm.View) error {
 }
 
 // agentsOfApps names the agents that list the apps from which the caller's token derives. An app that was listed after its user had signed
-// in still acts as its former agent, until its access token expires.
+// in still acts as its former agent, for up to agentChangeDelay.
 func (c Caller) agentsOfApps(view raftfsm.View) (names []string) {
 	if c.verified == nil {
 		return nil

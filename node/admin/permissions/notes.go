@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sallyport-gateway/sallyport/api/manifest"
 	"github.com/sallyport-gateway/sallyport/api/policytext"
 	"github.com/sallyport-gateway/sallyport/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -56,6 +57,9 @@ func (in Inspector) caveatsOn(s *subject) (notes []string) {
 // suspensionsOf has a note for each suspended agent through which a grantee calls: the agent itself, or a user's own agents.
 func (in Inspector) suspensionsOf(g wire.Grantee) (notes []string) {
 	for name := range in.View.SuspendedAgents() {
+		if in.Team != nil && name != raftfsm.AgentInteractive && !manifest.Controls(in.View, in.Team, manifest.KindAgent, name) {
+			continue // a person's other agents are no business of a team
+		}
 		isNamed := func(a *raftfsm.Agent) bool { return a.Name == name }
 		if name == g.Agent || (g.User != "" && slices.ContainsFunc(in.View.OwnAgentsOf(g.User), isNamed)) {
 			notes = append(notes, describeSuspension(name))

@@ -36,7 +36,7 @@ func (a *API) agents() resource[manifest.Agent] {
 			next := d.Record()
 			old, exists := v.Agent(next.Name)
 			if exists && old.IsBlocked() && len(next.Clients) > 0 {
-				warnings = append(warnings, "the agent has been revoked: its clients stay suspended until `sallyport admit agent "+next.Name+"`")
+				warnings = append(warnings, "the agent has been revoked: its clients stay blocked until `sallyport admit agent "+next.Name+"`")
 			}
 			if !exists && v.IsAgentSuspended(next.Name) { // a warning at every apply would fail strict pipelines for the whole pause
 				warnings = append(warnings, "the agent is suspended: its calls are refused until `sallyport admit agent "+next.Name+"`")

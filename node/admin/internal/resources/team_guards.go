@@ -139,7 +139,7 @@ func borrowsClient(v raftfsm.View, t *raftfsm.Team, u *raftfsm.Upstream) bool {
 func heldRevocation(v raftfsm.View, name wire.ResourceName) string {
 	switch {
 	case name.Kind == manifest.KindAgent && v.AgentOrEmpty(name.Name).IsBlocked():
-		return "it has been revoked, and stays suspended until an operator runs `sallyport admit agent " + name.Name + "`"
+		return "it has been revoked, and stays blocked until an operator runs `sallyport admit agent " + name.Name + "`"
 	case name.Kind == manifest.KindUpstream && (len(revokedWithoutValues(v, name.Name)) > 0 || isSharedAccountRevoked(v, name.Name)):
 		return "it has a revoked credential that only an operator can replace"
 	}
