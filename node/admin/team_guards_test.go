@@ -199,7 +199,7 @@ func TestTeamGetsNoTokenForABlockedAgent(t *testing.T) {
 	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathRevocations, `{"kind":"agent","id":"fin-a"}`), http.StatusCreated, "")
 	b.change("fin", wire.PathChanges, changeBody("", teamFiles("fin")...))
 	b.wants(b.send("fin", issue), http.StatusForbidden, "sallyport admit agent fin-a")
-	b.wants(b.do("fin", http.MethodDelete, "/v1/agents/fin-a", ""), http.StatusForbidden, "stays suspended")
+	b.wants(b.do("fin", http.MethodDelete, "/v1/agents/fin-a", ""), http.StatusForbidden, "stays blocked")
 	b.wants(b.do("fin", http.MethodPost, wire.PathChanges, `{"prune":true,"yes":true}`), http.StatusOK, "is not pruned")
 	b.wants(b.do(wire.RoleOperator, http.MethodPost, "/v1/admissions", `{"kind":"agent","id":"fin-a"}`), http.StatusOK, "")
 	b.wants(b.send("fin", issue), http.StatusCreated, "")
