@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"iter"
 	"net"
-	"net/http"
 	"net/netip"
 	"sync/atomic"
 	"time"
@@ -95,7 +94,7 @@ func (pn *peerNet) servePeers() {
 }
 
 // PeerTransport returns the transport for requests to other nodes. The host of a request's URL is the node's id.
-func (pn *peerNet) PeerTransport() http.RoundTripper { return pn.calls }
+func (pn *peerNet) PeerTransport() *transport.PeerClient { return pn.calls }
 
 // NewBulkTransport is like PeerTransport, but has connections of its own, so that large responses delay no other request.
 func (pn *peerNet) NewBulkTransport() *transport.PeerClient { return pn.sock.EagerClient(protocolPeer) }

@@ -102,6 +102,16 @@ type pendingLink struct {
 	err  error
 }
 
+// result returns the connection, or nil if the dial is still running or has failed.
+func (p *pendingLink) result() *peerLink {
+	select {
+	case <-p.done:
+		return p.link
+	default:
+		return nil
+	}
+}
+
 // usable reports whether the dial is still running, or has produced a connection that is still open.
 func (p *pendingLink) usable() bool {
 	select {
@@ -202,14 +212,20 @@ func (p *peerLinks) forget(link *peerLink) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for key, pending := range p.links {
-		select {
-		case <-pending.done:
-			if pending.link == link {
-				delete(p.links, key)
-			}
-		default:
+		if pending.result() == link {
+			delete(p.links, key)
 		}
 	}
+}
+
+// established returns the connection to the peer that key names, or nil. It never dials.
+func (p *peerLinks) established(key string) *peerLink {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if pending := p.links[key]; pending != nil {
+		return pending.result()
+	}
+	return nil
 }
 
 // closeIdle closes the connections that have no open stream or call.
@@ -217,12 +233,8 @@ func (p *peerLinks) closeIdle() {
 	p.mu.Lock()
 	var links []*peerLink
 	for _, pending := range p.links {
-		select {
-		case <-pending.done:
-			if pending.link != nil {
-				links = append(links, pending.link)
-			}
-		default:
+		if link := pending.result(); link != nil {
+			links = append(links, link)
 		}
 	}
 	p.mu.Unlock()

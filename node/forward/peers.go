@@ -27,6 +27,7 @@ type Peers struct {
 	askForInputWait  askFunc[inputWaitQuery, inputWaitAnswer] // set by ReceiveInputWaitSearches
 	offerElicitation askFunc[elicitationOffer, bool]          // set by ReceiveElicitations
 	reportDecline    askFunc[string, struct{}]                // set by ReceiveDeclines
+	announceStop     askFunc[struct{}, struct{}]              // set by ReceiveStops
 }
 
 // NewPeers returns the Peers of the node with the given id.

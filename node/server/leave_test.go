@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"strings"
 	"sync"
@@ -61,6 +62,22 @@ func TestLeavingNodeRefusesNewCallsAndFinishesRunningOnesAsAMember_Long(t *testi
 		t.Fatal(err)
 	}
 	assertThat(t, "the node to be removed", a.hasRemoved("e"))
+}
+
+func TestNodeStopsOnlyWhenOtherNodesHaveReadItsResponses(t *testing.T) {
+	leader, edge := launchWithEdge(t)
+	leader.upstream("u", newStreamingUpstream(t, onlyModernEra).URL)
+	edge.catchUpWith(leader)
+	resp, err := leader.peers.RoundTrip(edge.ID(), leader.modern("u", "1", "t", "{}"))
+	assertSucceeds(t, err)
+	defer resp.Body.Close()
+
+	stopped := make(chan error, 1)
+	go func() { stopped <- edge.Shutdown(t.Context()) }()
+	leader.waitFor("the leader to stop forwarding to the edge", func() bool { return !leader.peers.IsServing(edge.ID()) })
+	body, err := io.ReadAll(resp.Body)
+	assertThat(t, "the whole response", err == nil && strings.Contains(string(body), `"done"`), err, string(body))
+	assertSucceeds(t, <-stopped)
 }
 
 func (f *fixture) hasRemoved(id string) bool {

@@ -60,6 +60,7 @@ POST /callers/active               members      256  1000/s, burst 5000
 POST /calls/cancel                 members        1  unlimited
 POST /calls/mark                   members      256  2000/s, burst 10000
 POST /calls/running                members        1  unlimited
+POST /calls/stopping               members        1  1/s, burst 10
 POST /calls/waiting                members        1  unlimited
 POST /caps/reserve                 members      256  500/s, burst 2000
 POST /certificate                  members       64  0.1/s, burst 20

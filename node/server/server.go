@@ -114,6 +114,7 @@ type Node struct {
 	monitor        *access.Monitor
 	clusterAPI     *clusterapi.Cluster
 	auth           *identity.Authenticator
+	peers          *forward.Peers
 	gateway        *gateway.Gateway
 	pages          pages
 	tools          *toolLister

@@ -56,9 +56,10 @@ const stopNotice = time.Second
 // ShutdownTimeout is how long after --shutdown-delay a shutdown should be over. The manual, the systemd unit and the chart allow 60
 // seconds.
 //
-// Calls, forwarded ones included, get CallsTimeout (30 seconds), the outbox drainGrace (5), the gateway's sessions 4, the audit hand-over
-// 10 and telemetry 2. That makes 51, so the audit export gets only the rest. A handler, a token request or a restore that hangs takes
-// its time from the hand-over and the export, and can exceed the limit. The caller must then exit without waiting for Shutdown.
+// Calls, forwarded ones included, get CallsTimeout (30 seconds), their responses 2, the outbox drainGrace (5), the gateway's sessions 4,
+// the audit hand-over 10 and telemetry 2. That makes 53, so the audit export gets only the rest. A handler, a token request or a restore
+// that hangs takes its time from the hand-over and the export, and can exceed the limit. The caller must then exit without waiting for
+// Shutdown.
 const ShutdownTimeout = 55 * time.Second
 
 // drainGrace is how long token refreshes may outlast the calls. A node that still leads begins refreshes until its last call has ended.
@@ -105,6 +106,7 @@ func (n *Node) Shutdown(ctx context.Context) error {
 	}
 	n.calls.close() // other nodes forward calls to this one for the sessions that it holds
 	n.calls.awaitIdle(ctx, CallsTimeout)
+	n.peers.AnnounceStop(context.WithoutCancel(ctx)) // also for the errors of the calls that were cut off
 	if err == nil && cutOff.Load() {
 		err = errors.New("calls were cut off, because they had not finished within the time limit")
 	}

@@ -61,6 +61,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 	keys := c.Keys()
 	sessionKeys := keys.Named(raftfsm.KeyringSession)
 	peers := forward.NewPeers(id, c, log)
+	n.peers = peers
 	regions := &regional.Router{Cluster: c, LiveMembers: peers.LiveMembers}
 
 	// Audit and revocation.
@@ -191,6 +192,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 	peers.ReceiveElicitations(n.gateway.TakeElicitation)
 	peers.ReceiveDeclines(n.gateway.NoteDecline)
 	peers.ReceiveDepartures(n.gateway.StopListening)
+	peers.ReceiveStops()
 	nodemetrics.WatchHealth(n.metrics, n.health, c.Read, credential.SharedFailure)
 	nodemetrics.WatchTools(n.metrics, c.Read, func(t *raftfsm.Tool) bool { return len(policies.HoldsOf(t, time.Now())) > 0 })
 	risks := nodemetrics.NewRisks(n.metrics)
