@@ -162,6 +162,16 @@ func (v View) AgentOfClient(id string) (*Agent, bool) {
 	return store.First(v.db, agentsByClient, id)
 }
 
+// AgentListing returns the agent that has the first listed one of some entries in its Clients.
+func (v View) AgentListing(entries []string) (*Agent, bool) {
+	for _, entry := range entries {
+		if agent, ok := v.AgentOfClient(entry); ok {
+			return agent, true
+		}
+	}
+	return nil, false
+}
+
 // agents restores the agents. Raising an agent's RevokedIndex invalidates its tokens and sessions from before the restore.
 func (m *merge) agents() error {
 	last := m.tx.index - 1 // every earlier record is at or below this, and merge.authorizations needs a later index
@@ -171,6 +181,10 @@ func (m *merge) agents() error {
 		next.RevokedIndex = m.mapIndex(a.RevokedIndex)
 		next.AdmitIndex = m.mapIndex(a.AdmitIndex)
 		next.Roles = m.rolesOf(a)
+		next.Clients = slices.DeleteFunc(slices.Clone(a.Clients), func(entry string) bool {
+			holder, isSuspended := m.current.SuspendedHolderOf(entry)
+			return isSuspended && holder != a.Name
+		})
 		ended := m.agentRevoked(a)
 		if !m.opts.KeepTokens || ended {
 			next.RevokedIndex = last
@@ -205,13 +219,8 @@ func (m *merge) agents() error {
 func (m *merge) keepClientsOf(now *Agent) {
 	for _, client := range now.Clients {
 		restored := m.tx.view()
-		if holder, ok := restored.AgentOfClient(client); ok {
-			if holder.Name == now.Name {
-				continue
-			}
-			next := *holder
-			next.Clients = slices.DeleteFunc(slices.Clone(holder.Clients), func(id string) bool { return id == client })
-			put(m.tx, tableAgents, &next)
+		if _, isListed := restored.AgentOfClient(client); isListed {
+			continue
 		}
 		next := Agent{Meta: now.Meta, Name: now.Name, RevokedIndex: now.RevokedIndex, RevokedTime: now.RevokedTime, AdmitIndex: now.AdmitIndex}
 		if archived, ok := restored.Agent(now.Name); ok {

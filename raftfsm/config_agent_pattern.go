@@ -68,3 +68,27 @@ func ownerClaimsOf(issuer string) []string {
 	}
 	return nil
 }
+
+// SuspendedHolderOf names the suspended agent as which the callers of an entry of Agent.Clients act now. Listing the entry in another
+// agent would let them call again, because the best match counts: IDP#CLIENT, then CLIENT, and then the longest pattern.
+func (v View) SuspendedHolderOf(entry string) (name string, ok bool) {
+	if !v.MayHaveStops() {
+		return "", false
+	}
+	idp, value, isQualified := strings.Cut(entry, "#")
+	if !isQualified {
+		value = entry
+	}
+	matches := [][]string{{entry, value}}
+	for p := range v.IdentityProviders() {
+		if !isQualified || p.Name == idp {
+			matches = append(matches, slices.AppendSeq([]string{entry, value}, p.PatternsFor(value)))
+		}
+	}
+	for _, entries := range matches {
+		if holder, isListed := v.AgentListing(entries); isListed && v.IsAgentSuspended(holder.Name) {
+			return holder.Name, true
+		}
+	}
+	return "", false
+}

@@ -87,10 +87,11 @@ func TestRestoreLeavesASuspendedAgentItsClients(t *testing.T) {
 		r.must(&PutAgent{Time: 50, Agent: Agent{Name: name, Clients: clients}})
 	}
 	setClients("Old", "kept")
-	setClients("Other", "moved", "stays")
+	r.must(&PutIdentityProvider{Time: 50, Provider: IdentityProvider{Name: "ci", Issuer: "https://ci.example"}})
+	setClients("Other", "moved", "stays", "ci#repo:acme/web:*")
 	older := snapshotOf(t, r.State)
 	setClients("Other", "stays")
-	setClients("Old", "kept", "added")
+	setClients("Old", "kept", "added", "ci#repo:acme/*")
 	setClients("New", "moved", "fresh")
 	r.must(agentSuspension("s1", "Old"))
 	r.must(agentSuspension("s2", "New"))

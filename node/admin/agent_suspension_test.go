@@ -47,3 +47,16 @@ func TestNoChangeReleasesTheClientsOfASuspendedAgent(t *testing.T) {
 	b.wants(b.do(wire.RoleOperator, "POST", path+"/admit", ""), http.StatusOK, "")
 	b.wants(b.put(path, `{}`), http.StatusOK, "")
 }
+
+func TestNoAgentTakesTheClientsOfASuspendedOneWithABetterMatch(t *testing.T) {
+	b := newBenchAt(t, raftfsm.Level)
+	b.wants(b.put("/v1/identityproviders/ci", `{"issuer":"https://ci.example","claims":{"agent":"sub"}}`), http.StatusCreated, "")
+	b.wants(b.put("/v1/agents/CI", `{"clients":["ci#repo:acme/*","robot"]}`), http.StatusCreated, "")
+	b.wants(b.put("/v1/agents/Web", `{"clients":["ci#repo:acme/web:*"]}`), http.StatusCreated, "")
+	b.wants(b.do(wire.RoleOperator, "POST", wire.PathRevocations, `{"kind":"agent","id":"CI","suspend":true}`), http.StatusCreated, "")
+	for _, better := range []string{"ci#repo:acme/api:*", "ci#repo:acme/api:ref:main", "repo:acme/api:ref:main", "ci#robot"} {
+		b.wants(b.put("/v1/agents/Other", `{"clients":["`+better+`"]}`), http.StatusConflict, "CI is suspended, and this would let "+better)
+	}
+	b.wants(b.put("/v1/agents/Other", `{"clients":["ci#repo:acme/web:ref:main","ci#repo:*","ci#repo:else/*"]}`), http.StatusCreated, "")
+	b.wants(b.put("/v1/agents/CI", `{"clients":["ci#repo:acme/*","robot","ci#robot"]}`), http.StatusOK, "")
+}

@@ -247,7 +247,7 @@ func resolveAgent(view raftfsm.View, t *verifiedToken) (*raftfsm.Agent, error) {
 	entries := t.entriesIn(view)
 	if t.provider != "" {
 		name = raftfsm.AgentInteractive
-		if agent, ok := agentListing(view, entries); ok {
+		if agent, ok := view.AgentListing(entries); ok {
 			name = agent.Name
 		} else if t.user == "" {
 			return nil, fmt.Errorf(

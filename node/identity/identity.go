@@ -54,7 +54,7 @@ func (t *verifiedToken) wrapRefusal(view raftfsm.View, err error) error {
 		return nil
 	}
 	refused := &RefusedError{Err: err, Token: t.id, Agent: t.agent, User: t.user, Workload: t.workload}
-	if agent, isListed := agentListing(view, t.entriesIn(view)); isListed && t.workload != nil {
+	if agent, isListed := view.AgentListing(t.entriesIn(view)); isListed && t.workload != nil {
 		refused.Agent = agent.Name
 	}
 	return refused

@@ -65,7 +65,7 @@ func (a *Authenticator) Subject(ctx context.Context, raw string) (Subject, error
 		return s.forGateway(p, t), a.introspect(ctx, p, raw)
 	}
 	for _, audience := range t.Audience {
-		if agent, ok := agentListing(view, entriesOf(p.Name, audience, false)); ok {
+		if agent, ok := view.AgentListing(entriesOf(p.Name, audience, false)); ok {
 			s.Agent = agent.Name
 			return s, nil
 		}

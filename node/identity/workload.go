@@ -125,13 +125,3 @@ func entriesOf(idp, client string, qualifiedOnly bool) []string {
 	}
 	return append(entries, client)
 }
-
-// agentListing returns the agent that has the first listed one of some entries in its Clients.
-func agentListing(view raftfsm.View, entries []string) (*raftfsm.Agent, bool) {
-	for _, entry := range entries {
-		if agent, ok := view.AgentOfClient(entry); ok {
-			return agent, true
-		}
-	}
-	return nil, false
-}

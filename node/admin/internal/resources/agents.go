@@ -149,10 +149,18 @@ func releasedClientWarnings(v raftfsm.View, next *raftfsm.Agent) []string {
 		", through which people can then call with their full rights: keep the entries, or first run `sallyport admit agent " + next.Name + "`"}
 }
 
-// checkSuspendedClientsStay refuses to take clients from a suspended agent, because they would go on as the built-in agent or as another.
+// checkSuspendedClientsStay refuses to take clients from a suspended agent, by removing its entries or by giving another agent better
+// matches, because they would go on as the built-in agent or as the other.
 func checkSuspendedClientsStay(v raftfsm.View, d *manifest.Agent) error {
 	name := d.Metadata.Name
-	released := missingFrom(d.Spec.Clients, v.AgentOrEmpty(name).Clients)
+	listed := v.AgentOrEmpty(name).Clients
+	for _, added := range missingFrom(listed, d.Spec.Clients) {
+		if holder, isSuspended := v.SuspendedHolderOf(added); isSuspended && holder != name {
+			return huma.Error409Conflict("agent " + holder + " is suspended, and this would let " + added +
+				" call again: leave that entry out of spec.clients, or first run `sallyport admit agent " + holder + "`")
+		}
+	}
+	released := missingFrom(d.Spec.Clients, listed)
 	if len(released) == 0 || !v.IsAgentSuspended(name) {
 		return nil
 	}
