@@ -84,6 +84,14 @@ func TestReviewSaysWhoMayUseWhichToolsUntilWhen(t *testing.T) {
 			},
 			list{"A hr[pay] conditional 1-1 Agents may call hr only", "i#u hr[pay] allowed 1-1"},
 		},
+		"a suspended agent that offers self-service": {
+			commands{
+				&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "A", SelfServiceMillis: 1000}},
+				&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "r", Kind: raftfsm.SuspendAgent, Subject: "A"}},
+				rules("p", raftfsm.PolicyRule{Agents: list{"A"}, Users: list{"i#u"}, Tools: list{"hr/*"}}),
+			},
+			list{"A hr[pay] conditional 1-1 Agent A is suspended", "i#u hr[pay] allowed 1-1"},
+		},
 		"fresh, lapsed and unknown groups": {
 			commands{
 				providerWithGroups(), member("a", 0, "g"), member("b", -72*time.Hour, "g"), member("c", -72*time.Hour, "h"), member("d", 0, "h"),

@@ -35,7 +35,11 @@ type term struct {
 // a forbid or an approval may end too, and a person's access stops with the permit of the only app that they may use.
 func (in Inspector) forecast(caller *subject, u *raftfsm.Upstream) forecast {
 	f := forecast{}
-	obstacles := append(in.obstaclesAt(u, caller.User != ""), in.suspensionsOf(caller.Grantee)...)
+	obstacles := in.obstaclesAt(u, caller.User != "")
+	// Every person may use every app and self-service agent, so the suspension of one of those would mark everybody.
+	if agent := cmp.Or(caller.Agent, raftfsm.AgentInteractive); in.View.IsAgentSuspended(agent) {
+		obstacles = append(obstacles, describeSuspension(agent))
+	}
 	s := *caller
 	for from := (time.Time{}); s.survey.MayConcern(u.Name); {
 		s.survey = s.survey.ForNow()
