@@ -39,7 +39,9 @@ func ElicitedLinks(data jsontext.Value) (links []Link) {
 		elicitation := ObjectOrEmpty(params)
 		address, _ := elicitation.Text("url")
 		message, _ := elicitation.Text("message")
-		if u, err := url.Parse(address); err == nil && (u.Scheme == "https" || u.Scheme == "http") && u.Host != "" {
+		mode, _ := elicitation.Text("mode")
+		u, err := url.Parse(address)
+		if mode == "url" && err == nil && (u.Scheme == "https" || u.Scheme == "http") && u.Host != "" {
 			links = append(links, Link{URL: address, Message: message, params: params})
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 // askForLinks makes the server answer tool calls and prompts with error -32042.
 func (s *server) askForLinks(urls ...string) {
-	var elicitations []string
+	elicitations := []string{`{"mode":"form","url":"https://u.example/form","message":"Your password?"}`}
 	for _, url := range urls {
 		elicitations = append(elicitations, fmt.Sprintf(`{"mode":"url","url":%q,"message":"Sign in.","elicitationId":"e"}`, url))
 	}
@@ -33,7 +33,7 @@ func TestModernClientGetsAnUpstreamsLinkWithoutTheLegacyError(t *testing.T) {
 		}
 		capable := c
 		capable.capabilities = opensLinks
-		capable.call("t").wants("input_required", `"url":"https://u.example/in"`, "!javascript")
+		capable.call("t").wants("input_required", `"url":"https://u.example/in"`, "!javascript", "!password")
 		c.call("t").wants(`"isError":true`, "Sign in: open https://u.example/in", "!javascript", "!-32042", "!sallyport/error")
 		prompt := `"name":"p"`
 		if c.upstream == "" {
