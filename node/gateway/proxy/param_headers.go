@@ -72,6 +72,9 @@ func (p permitted) learnTool(ctx context.Context, req *pipeline.Request) {
 		if page, err := p.filters.ParsePage("tools/list", result); err == nil {
 			p.filters.Catalog.Tools.Learn(req, page, p.filters.State.Read().Index())
 		}
+		if _, known := p.filters.Catalog.Tools.Get(req, req.Upstream, req.Message.Name); known {
+			return "", 0, nil
+		}
 		next, _ := result.Text("nextCursor")
 		return next, len(m.Result), nil
 	})
