@@ -25,6 +25,8 @@ const (
 	pathLevel = "/level"
 	// outdatedVoterInterval is how often a running node asks the voters, while its cluster is below the level of the previous release.
 	outdatedVoterInterval = 5 * time.Second
+	// askVotersTimeout bounds the wait for a busy voter. The dial to one that is down fails sooner.
+	askVotersTimeout = 10 * time.Second
 )
 
 // outdatedVoter is a voter with the level that it has reported, or 0 if it lacks pathLevel.
@@ -76,9 +78,9 @@ func (pn *peerNet) watchVoterReleases() {
 	}
 }
 
-// findOutdatedVoter asks all other voters, and returns an outdated one. It waits for unreachable voters for one heartbeat at most.
+// findOutdatedVoter asks all other voters, and returns an outdated one.
 func (pn *peerNet) findOutdatedVoter() (outdatedVoter, bool) {
-	ctx, cancel := context.WithTimeout(pn.ctx, pn.timing.heartbeat)
+	ctx, cancel := context.WithTimeout(pn.ctx, askVotersTimeout)
 	defer cancel()
 	voters := pn.dir.OtherVoters()
 	outdated := make(chan outdatedVoter, len(voters))
