@@ -96,6 +96,9 @@ func (pn *peerNet) servePeers() {
 // PeerTransport returns the transport for requests to other nodes. The host of a request's URL is the node's id.
 func (pn *peerNet) PeerTransport() *transport.PeerClient { return pn.calls }
 
+// RefuseNewConnections makes the dials of other nodes fail from now on, so that they know that their requests were not sent.
+func (pn *peerNet) RefuseNewConnections() { pn.sock.RefuseNew() }
+
 // NewBulkTransport is like PeerTransport, but has connections of its own, so that large responses delay no other request.
 func (pn *peerNet) NewBulkTransport() *transport.PeerClient { return pn.sock.EagerClient(protocolPeer) }
 

@@ -99,6 +99,7 @@ type PeerSocket struct {
 	handshakes atomic.Int64 // incoming handshakes in flight
 	// disconnects counts the calls to Disconnect, so that a handshake that overlapped one can be verified again.
 	disconnects atomic.Uint64
+	isRefusing  atomic.Bool // see RefuseNew
 
 	ctx    context.Context // cancelled by Close
 	cancel context.CancelCauseFunc
@@ -187,6 +188,9 @@ func (s *PeerSocket) Serve() error {
 		}
 	}
 }
+
+// RefuseNew makes every later dial to this socket fail. The open connections and this socket's own dials go on working.
+func (s *PeerSocket) RefuseNew() { s.isRefusing.Store(true) }
 
 // Close closes every connection, waits up to 5 s for handlers to return, and frees the socket. It may be called more than once.
 func (s *PeerSocket) Close() error {

@@ -139,6 +139,10 @@ func (s *PeerSocket) serveConn(conn *quic.Conn) {
 		return
 	}
 	from.handshakeEnded()
+	if s.isRefusing.Load() {
+		_ = conn.CloseWithError(0, "")
+		return
+	}
 	defer s.unregister(conn)
 	if err := s.trackIncoming(conn, from); err != nil {
 		s.refuse(conn, from.service.protocol, err)

@@ -165,17 +165,7 @@ func (b *peerBody) Read(p []byte) (int, error) {
 }
 
 // Drain lets the running calls to a peer end, and returns when their connection is closed or ctx has ended. Later calls dial again.
-func (c *PeerClient) Drain(ctx context.Context, peer string) {
-	link := c.links.established(peer)
-	if link == nil {
-		return
-	}
-	link.evict()
-	select {
-	case <-link.conn.Context().Done():
-	case <-ctx.Done():
-	}
-}
+func (c *PeerClient) Drain(ctx context.Context, peer string) { c.links.drain(ctx, peer) }
 
 // CloseIdleConnections closes the connections that have no running call and no unread response.
 func (c *PeerClient) CloseIdleConnections() { c.links.closeIdle() }

@@ -218,26 +218,38 @@ func (p *peerLinks) forget(link *peerLink) {
 	}
 }
 
-// established returns the connection to the peer that key names, or nil. It never dials.
-func (p *peerLinks) established(key string) *peerLink {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if pending := p.links[key]; pending != nil {
-		return pending.result()
+// drain removes the connection to the peer that key names from the pool, and waits until its last stream has ended.
+func (p *peerLinks) drain(ctx context.Context, key string) {
+	var pending *pendingLink
+	task.Locked(&p.mu, func() { pending = p.links[key] })
+	if pending == nil {
+		return
 	}
-	return nil
+	select {
+	case <-pending.done:
+	case <-ctx.Done():
+		return
+	}
+	if pending.err != nil {
+		return
+	}
+	pending.link.evict()
+	select {
+	case <-pending.link.conn.Context().Done():
+	case <-ctx.Done():
+	}
 }
 
 // closeIdle closes the connections that have no open stream or call.
 func (p *peerLinks) closeIdle() {
-	p.mu.Lock()
 	var links []*peerLink
-	for _, pending := range p.links {
-		if link := pending.result(); link != nil {
-			links = append(links, link)
+	task.Locked(&p.mu, func() {
+		for _, pending := range p.links {
+			if link := pending.result(); link != nil {
+				links = append(links, link)
+			}
 		}
-	}
-	p.mu.Unlock()
+	})
 	for _, link := range links {
 		if link.idle() {
 			link.evict()

@@ -15,8 +15,10 @@ import (
 // callGate counts the running MCP requests, from clients and from other nodes, and refuses new ones while it is closed. Unlike a listener,
 // it can open again, and it leaves the admin API alone.
 type callGate struct {
-	closers atomic.Int32 // the gate is closed while this is not zero
-	running atomic.Int64
+	// hasStarted is false while the node starts. Other nodes can reach it then, but it would answer them from an outdated state.
+	hasStarted atomic.Bool
+	closers    atomic.Int32 // the gate is closed while this is not zero
+	running    atomic.Int64
 }
 
 // guard returns a handler that passes requests to next while the gate is open.
@@ -43,12 +45,12 @@ func (g *callGate) guardForwarded(next func(http.ResponseWriter, *http.Request, 
 // request that has found the gate open.
 func (g *callGate) enter(w http.ResponseWriter) (isAdmitted bool) {
 	g.running.Add(1)
-	if !g.isClosed() {
+	if g.hasStarted.Load() && !g.isClosed() {
 		return true
 	}
 	w.Header().Set(move.HeaderNotServed, "1")
 	w.Header().Set("Retry-After", "1")
-	forward.WriteProblem(w, http.StatusServiceUnavailable, "this node is stopping or leaving its cluster: call another node")
+	forward.WriteProblem(w, http.StatusServiceUnavailable, "this node is starting, stopping or leaving its cluster: call another node")
 	return false
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/mcp/move"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
+	"github.com/sallyport-gateway/sallyport/transport"
 )
 
 func TestNodeStillServesStreamsAfterItsRequestToLeaveTheClusterIsRefused(t *testing.T) {
@@ -74,7 +75,16 @@ func TestNodeStopsOnlyWhenOtherNodesHaveReadItsResponses(t *testing.T) {
 
 	stopped := make(chan error, 1)
 	go func() { stopped <- edge.Shutdown(t.Context()) }()
-	leader.waitFor("the leader to stop forwarding to the edge", func() bool { return !leader.peers.IsServing(edge.ID()) })
+	leader.waitFor("the leader to let go of its connection to the edge", func() bool {
+		refusal, err := leader.peers.RoundTrip(edge.ID(), leader.modern("u", "2", "t", "{}"))
+		if err == nil {
+			_ = refusal.Body.Close()
+			return false
+		}
+		_, isUnsent := errors.AsType[*transport.PeerDialError](err)
+		assertThat(t, "a call that fails to be known as unsent", isUnsent, err)
+		return true
+	})
 	body, err := io.ReadAll(resp.Body)
 	assertThat(t, "the whole response", err == nil && strings.Contains(string(body), `"done"`), err, string(body))
 	assertSucceeds(t, <-stopped)

@@ -194,6 +194,7 @@ func (n *Node) build(ctx context.Context, steps ...func(context.Context) error) 
 			return errors.Join(err, n.abandon())
 		}
 	}
+	n.calls.hasStarted.Store(true)
 	return nil
 }
 

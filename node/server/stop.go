@@ -106,7 +106,6 @@ func (n *Node) Shutdown(ctx context.Context) error {
 	}
 	n.calls.close() // other nodes forward calls to this one for the sessions that it holds
 	n.calls.awaitIdle(ctx, CallsTimeout)
-	n.peers.AnnounceStop(context.WithoutCancel(ctx)) // also for the errors of the calls that were cut off
 	if err == nil && cutOff.Load() {
 		err = errors.New("calls were cut off, because they had not finished within the time limit")
 	}
@@ -115,17 +114,18 @@ func (n *Node) Shutdown(ctx context.Context) error {
 	}
 	n.finishRefreshes(ctx)
 	err = errors.Join(err, n.stopWork())
-	n.handOverAuditLog(end)
+	select {
+	case <-n.done: // a node that has left has taken these steps, and one that has failed or was removed cannot
+	default:
+		n.handOverAuditLog(end)
+		n.cluster.RefuseNewConnections()                 // only now, because a voter dials this node to copy its records
+		n.peers.AnnounceStop(context.WithoutCancel(ctx)) // ctx has ended if calls were cut off, and their errors must arrive too
+	}
 	return errors.Join(err, n.release(end))
 }
 
 // handOverAuditLog waits until a voter has the node's last records, but not beyond end.
 func (n *Node) handOverAuditLog(end time.Time) {
-	select {
-	case <-n.done: // a node that has left has handed them over, and one that has failed or was removed cannot
-		return
-	default:
-	}
 	ctx, cancel := context.WithTimeout(context.Background(), min(auditHandOverTimeout, time.Until(end)))
 	defer cancel()
 	if err := n.records.HandOver(ctx, false); err != nil {
