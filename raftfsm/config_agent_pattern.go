@@ -82,7 +82,8 @@ func (v View) SuspendedHolderOf(entry string) (name string, ok bool) {
 	matches := [][]string{{entry, value}}
 	for p := range v.IdentityProviders() {
 		if !isQualified || p.Name == idp {
-			matches = append(matches, slices.AppendSeq([]string{entry, value}, p.PatternsFor(value)))
+			// A listed CLIENT is left out here, because some providers' tokens do not match it, and then act as the pattern's agent.
+			matches = append(matches, slices.AppendSeq([]string{entry}, p.PatternsFor(value)))
 		}
 	}
 	for _, entries := range matches {

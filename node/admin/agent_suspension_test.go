@@ -41,7 +41,7 @@ func TestNoChangeReleasesTheClientsOfASuspendedAgent(t *testing.T) {
 	const refusal = "is suspended, and this would let " + client + " call again"
 	b.wants(b.put(path, `{}`), http.StatusConflict, refusal)
 	b.wants(b.do(wire.RoleOwner, "POST", b.lastRollback(), `{}`), http.StatusConflict, refusal)
-	b.wants(b.do(wire.RoleOwner, "DELETE", path, ""), http.StatusConflict, "its clients")
+	b.wants(b.do(wire.RoleOwner, "DELETE", path, ""), http.StatusConflict, "first run `sallyport admit agent Robot`")
 	b.wants(b.put(path, `{"clients":["`+client+`","another"]}`), http.StatusOK, "")
 
 	b.wants(b.do(wire.RoleOperator, "POST", path+"/admit", ""), http.StatusOK, "")
@@ -52,9 +52,9 @@ func TestNoAgentTakesTheClientsOfASuspendedOneWithABetterMatch(t *testing.T) {
 	b := newBenchAt(t, raftfsm.Level)
 	b.wants(b.put("/v1/identityproviders/ci", `{"issuer":"https://ci.example","claims":{"agent":"sub"}}`), http.StatusCreated, "")
 	b.wants(b.put("/v1/agents/CI", `{"clients":["ci#repo:acme/*","robot"]}`), http.StatusCreated, "")
-	b.wants(b.put("/v1/agents/Web", `{"clients":["ci#repo:acme/web:*"]}`), http.StatusCreated, "")
+	b.wants(b.put("/v1/agents/Web", `{"clients":["ci#repo:acme/web:*","repo:acme/old:ref:main"]}`), http.StatusCreated, "")
 	b.wants(b.do(wire.RoleOperator, "POST", wire.PathRevocations, `{"kind":"agent","id":"CI","suspend":true}`), http.StatusCreated, "")
-	for _, better := range []string{"ci#repo:acme/api:*", "ci#repo:acme/api:ref:main", "repo:acme/api:ref:main", "ci#robot"} {
+	for _, better := range []string{"ci#repo:acme/api:*", "ci#repo:acme/old:ref:main", "repo:acme/api:ref:main", "ci#robot"} {
 		b.wants(b.put("/v1/agents/Other", `{"clients":["`+better+`"]}`), http.StatusConflict, "CI is suspended, and this would let "+better)
 	}
 	b.wants(b.put("/v1/agents/Other", `{"clients":["ci#repo:acme/web:ref:main","ci#repo:*","ci#repo:else/*"]}`), http.StatusCreated, "")

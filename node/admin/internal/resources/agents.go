@@ -56,11 +56,15 @@ func (a *API) agents() resource[manifest.Agent] {
 			return &raftfsm.DeleteAgent{Time: a.Now(), Name: name, RevocationID: route.NewID("rv"), By: by}
 		},
 		checkDelete: func(v raftfsm.View, name string) error {
-			if r, ok := v.Agent(name); ok && len(r.Clients) > 0 {
-				return huma.Error409Conflict("deleting agent " + name + " would let its clients act with the full rights of their users: " +
-					"to block them, run `sallyport set agent NAME --unset roles`; to release them, unset spec.clients first")
+			switch {
+			case len(v.AgentOrEmpty(name).Clients) == 0:
+				return nil
+			case v.IsAgentSuspended(name):
+				return huma.Error409Conflict("agent " + name + " is suspended, and deleting it would let its clients call again: " +
+					"first run `sallyport admit agent " + name + "`, and unset spec.clients")
 			}
-			return nil
+			return huma.Error409Conflict("deleting agent " + name + " would let its clients act with the full rights of their users: " +
+				"to block them, run `sallyport set agent " + name + " --unset roles`; to release them, unset spec.clients first")
 		},
 	}
 }
