@@ -69,7 +69,7 @@ func ownerClaimsOf(issuer string) []string {
 	return nil
 }
 
-// SuspendedHolderOf names the suspended agent as which the callers of an entry of Agent.Clients act now. Listing the entry in another
+// SuspendedHolderOf names the suspended agent that now matches the callers of an entry of Agent.Clients. Listing the entry in another
 // agent would let them call again, because the best match counts: IDP#CLIENT, then CLIENT, and then the longest pattern.
 func (v View) SuspendedHolderOf(entry string) (name string, ok bool) {
 	if !v.MayHaveStops() {
@@ -82,7 +82,7 @@ func (v View) SuspendedHolderOf(entry string) (name string, ok bool) {
 	matches := [][]string{{entry, value}}
 	for p := range v.IdentityProviders() {
 		if !isQualified || p.Name == idp {
-			// A listed CLIENT is left out here, because some providers' tokens do not match it, and then act as the pattern's agent.
+			// Look past an unqualified CLIENT entry: some providers' tokens never match one, and so still fall under the pattern.
 			matches = append(matches, slices.AppendSeq([]string{entry}, p.PatternsFor(value)))
 		}
 	}

@@ -11,7 +11,7 @@ import (
 // may have run. Gossip is too slow to prevent that, so a node that stops first lets the others close their connections, as after HTTP's
 // GOAWAY.
 
-// ReceiveStops lets another node announce that it is about to close its connections. The answer follows the last response from that node.
+// ReceiveStops lets another node announce that it is about to close its connections. This node answers once its calls there have ended.
 func (p *Peers) ReceiveStops() {
 	route := rpc.ForMembers("/calls/stopping", 1<<10, rpc.PerSecond(1, 10))
 	p.announceStop = cluster.AskNode(p.cluster, route, func(ctx context.Context, stopping cluster.Peer, _ struct{}) (struct{}, error) {

@@ -74,7 +74,7 @@ func (n *Node) handOver(ctx context.Context) error {
 		n.monitor.Stop()
 		n.calls.awaitIdle(ctx, stopNotice)
 	}
-	n.peers.AnnounceStop(ctx) // the other nodes would not listen to a removed one
+	n.peers.AnnounceStop(ctx) // before the removal, because only members may announce a stop
 	n.denials.Flush(n.audit)
 	if err := n.records.HandOver(ctx, true); err != nil { // last, because the steps above write records
 		return fmt.Errorf("its audit records could be lost: %w: `sallyport doctor` says more", err)

@@ -115,7 +115,7 @@ func (n *Node) Shutdown(ctx context.Context) error {
 	n.finishRefreshes(ctx)
 	err = errors.Join(err, n.stopWork())
 	select {
-	case <-n.done: // a node that has left has taken these steps, and one that has failed or was removed cannot
+	case <-n.done: // a node that has left has already handed over and announced its stop; a failed or removed one cannot
 	default:
 		n.handOverAuditLog(end)
 		n.cluster.RefuseNewConnections()                 // only now, because a voter dials this node to copy its records
