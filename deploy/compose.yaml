@@ -5,7 +5,7 @@
 name: sallyport
 
 x-container: &container
-  image: ${SALLYPORT_IMAGE:-ghcr.io/sallyport-gateway/sallyport:0.8.0}
+  image: ${SALLYPORT_IMAGE:-ghcr.io/sallyport-gateway/sallyport:0.9.0}
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]

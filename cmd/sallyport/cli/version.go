@@ -10,7 +10,7 @@ import (
 )
 
 // release is the version of this source. The Makefile reads it from this line.
-const release = "0.8.0"
+const release = "0.9.0"
 
 // untaggedVersion matches the version that Go gives to a commit with no tag before it.
 var untaggedVersion = regexp.MustCompile(`^v0\.0\.0-\d{14}-([0-9a-f]{8})[0-9a-f]*(\+dirty)?$`)
