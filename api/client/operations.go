@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/api/manifest"
@@ -62,7 +63,19 @@ func (c *Client) AdminTokens(ctx context.Context) ([]*wire.AdminToken, error) {
 
 // Revoke revokes a token, an agent, a credential, a user or the use of upstreams.
 func (c *Client) Revoke(ctx context.Context, r wire.RevocationRequest) (wire.RevocationAnswer, error) {
-	return post[wire.RevocationAnswer](ctx, c, "/v1/revocations", r)
+	answer, err := post[wire.RevocationAnswer](ctx, c, "/v1/revocations", r)
+	if r.Kind == "agent" && suspendsOnlyUsers(err) {
+		err = &wire.Error{Status: http.StatusNotImplemented, Detail: "nothing was changed, because this node or its voter runs 0.8.0 or older, " +
+			"and cannot suspend agents: finish the upgrade. Until then, `sallyport revoke agent " + r.ID + "` stops its calls, " +
+			"but ends its tokens for good"}
+	}
+	return answer, err
+}
+
+// suspendsOnlyUsers recognizes the refusal of releases up to 0.8.0. Their advice, to omit suspend, would end the agent's tokens for good.
+func suspendsOnlyUsers(err error) bool {
+	refused, ok := errors.AsType[*wire.Error](err)
+	return ok && strings.HasPrefix(refused.Detail, "suspend applies only to users:")
 }
 
 // RevocationProgress reports which nodes have confirmed a revocation. id and origin come from the result of Revoke.
