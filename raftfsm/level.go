@@ -85,7 +85,8 @@ var ErrOldNode = errors.New("every node must be upgraded first")
 func (v View) RequireLevel(level uint16) error {
 	for n := range v.Nodes() {
 		if !n.Removed() && max(n.Level, AnyLevel) < level {
-			return fmt.Errorf("%s (node %s runs version %s, and %w)", refusalBelow(level, "this write"), n.ID, n.Version, ErrOldNode)
+			return fmt.Errorf("%s (node %s runs version %s or is held at an earlier one, and %w)",
+				refusalBelow(level, "this write"), n.ID, n.Version, ErrOldNode)
 		}
 	}
 	return nil

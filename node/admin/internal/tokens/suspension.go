@@ -46,7 +46,7 @@ func (a *API) asSuspension(v raftfsm.View, r revoker.Request) (suspension revoke
 	r.Record.Change = "suspend"
 	if r.Kind == raftfsm.RevokeAgent {
 		r.Kind = raftfsm.SuspendAgent
-		return r, fmt.Sprintf("the calls of agent %s (it keeps its tokens, and is refused until `sallyport admit agent %[1]s`)", r.Subject)
+		return r, fmt.Sprintf("the calls of agent %s (it keeps its tokens, and is suspended until `sallyport admit agent %[1]s`)", r.Subject)
 	}
 	r.Suspends = true
 	r.AsideUntil = a.Clock().Add(raftfsm.AsidePeriod).UnixMilli()
