@@ -295,6 +295,9 @@ async function inServerGap(scene, action) {
 async function changeTools(scene, inGap) {
   await prepareCut(scene);
   await untilListed(scene, await inGap(scene, () => registerTool(scene), 'notifications/tools/list_changed'));
+  // A list that was due anyway can bring the tool before the gateway has seen the gap end. The next subscription would count as updated.
+  await scene.settle();
+  await scene.flush();
 }
 
 async function log(scene, inGap) {
