@@ -164,9 +164,9 @@ func (m *copyModel) checkExtent(c *Copy) {
 }
 
 func TestCopiesGetEveryRecordOnceWhateverTheOrderAndTheSource(t *testing.T) {
+	t.Parallel()
 	for seed := range seedtest.Seeds(t, 4) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			t.Parallel()
 			m := &copyModel{T: t, random: rand.New(rand.NewPCG(seed, 0)), log: open(t, t.TempDir())}
 			m.voters = [2]*Copies{openCopies(t, t.TempDir()), openCopies(t, t.TempDir())}
 			for i := range 100 {

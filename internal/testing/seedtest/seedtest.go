@@ -12,6 +12,7 @@ import (
 
 // Seeds yields the seeds below count, so that every run tests the same. If MODEL_TIME is a duration, it yields new seeds for that long
 // instead, and if MODEL_SEED is set, only that seed. It stops at the first failure. It must not run in a synctest bubble.
+// The loop must wait for each seed's test: with t.Parallel, MODEL_TIME would queue seeds until memory runs out.
 func Seeds(t *testing.T, count uint64) iter.Seq[uint64] {
 	t.Helper()
 	return From(t, 0, count)
