@@ -295,7 +295,8 @@ async function inServerGap(scene, action) {
 async function changeTools(scene, inGap) {
   await prepareCut(scene);
   await untilListed(scene, await inGap(scene, () => registerTool(scene), 'notifications/tools/list_changed'));
-  // A list that was due anyway can bring the tool before the gateway has seen the gap end. The next subscription would count as updated.
+  // The client can get the tool from an earlier refresh of its list, while the stream is still down. So wait until the stream works again:
+  // a resource that the next step subscribed to during the gap would be reported as updated.
   await scene.settle();
   await scene.flush();
 }
